@@ -42,7 +42,7 @@ pub mod views;
 
 pub use ids::{ColumnId, IndexId, ObjectId};
 pub use indexes::{IndexColumn, IndexDef, IndexState};
-pub use names::syntax::{object_name, object_named};
+pub use names::syntax::{object_name, object_named, user_type_name};
 pub use references::Referrer;
 pub use row::describe::{KeyDescription, describe_bound, describe_key};
 pub use sequences::{SequenceDef, SequenceState};

@@ -3,7 +3,7 @@
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::names::Names;
 use quorate_catalog::names::objects::Objects;
-use quorate_catalog::{DomainUse, object_name, pg_type, type_oid};
+use quorate_catalog::{DomainUse, object_name, pg_type, type_oid, user_type_name};
 use quorate_functions::cast::{Context, allowed, keeps_value, string};
 use quorate_functions::resolve::common::common_type;
 use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_OID, TYPE_OID};
@@ -53,7 +53,7 @@ fn is_moment(text: &str, ty: PgType) -> bool {
 
 impl Binder<'_> {
     pub(super) fn names(&self) -> Names<'_> {
-        Names::new(self.context.catalog, &self.reader.path)
+        Names::new(self.context.catalog, &self.reader.path).resolved_if(self.reader.is_resolved)
     }
 
     /// Converts an expression, whether or not its context permits that.
@@ -288,7 +288,7 @@ impl Binder<'_> {
     pub(super) fn domain_named(&self, ty: &ast::DataType) -> Option<DomainUse> {
         match ty {
             ast::DataType::Custom(name, _) => {
-                self.context.catalog.user_type(&object_name(name, self.names()).ok()?)?.domain()
+                self.context.catalog.user_type(&user_type_name(name, self.names())?)?.domain()
             }
             ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => {
                 self.domain_named(element).map(|domain| DomainUse { is_array: true, ..domain })

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use quorate_catalog::{ColumnId, ObjectId, object_name};
+use quorate_catalog::{ColumnId, ObjectId, user_type_name};
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
@@ -225,10 +225,7 @@ impl Binder<'_> {
             }
             ast::DataType::Custom(name, _)
                 if self.reader.depth == 0
-                    && (name.0.len() > 1
-                        || quorate_types::simple::is_of_extension(&name_parts(name).concat())
-                        || PgType::by_name(&name_parts(name).concat()).is_none())
-                    && let Ok(full) = object_name(name, self.names())
+                    && let Some(full) = user_type_name(name, self.names())
                     && let Some(id) = self.context.catalog.id_of_type(&full) =>
             {
                 self.note(|notes| _ = notes.user_types.insert(at_name(name), id));

@@ -2,6 +2,7 @@
 //! `pg_proc`. A routine that wins wrongly runs with the rights of everybody who calls the function.
 
 use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, type_named};
+use quorate_catalog::names::Names;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{RoutineType, built_in};
 use quorate_catalog::schemas::PG_CATALOG;
@@ -78,14 +79,11 @@ impl Contest<'_> {
 
     /// Whether a function's schema is searched before the routine's; `None` if it is not searched.
     fn comes_first(&self, row: Row) -> Option<bool> {
-        if let Some(extension) = row.extension() {
-            self.catalog.extension(extension)?;
-        }
-        let place = |schema: &str| self.path.iter().position(|searched| searched == schema);
-        let schema = self.catalog.schema_of(row);
-        match place(schema) {
-            Some(at) => Some(place(self.routine.def.name.schema()).is_none_or(|other| at < other)),
-            None => (schema == PG_CATALOG).then_some(true),
+        let names = Names::new(self.catalog, self.path);
+        let schema = self.routine.def.name.schema();
+        match row.extension() {
+            None => names.is_searched_first(self.catalog.schema_of(row), schema),
+            extension => names.comes_first(extension, schema),
         }
     }
 

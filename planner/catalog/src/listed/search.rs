@@ -6,6 +6,7 @@ use quorate_types::names::{QualifiedName, identifier_sql};
 
 use super::{Listed, ListedDef, ListedKind};
 use crate::built_in::{PG_TS_DICT, Row};
+use crate::names::Names;
 use crate::schemas::PG_CATALOG;
 use crate::store::snapshot::CatalogSnapshot;
 
@@ -29,14 +30,14 @@ impl CatalogSnapshot {
     /// The dictionary that a written name stands for, as a configuration names it.
     pub fn dictionary_name(&self, name: &QualifiedName, path: &[String]) -> Option<QualifiedName> {
         let made = self.find_listed(ListedKind::Dictionary, name, path).map(|def| def.name.clone());
-        let built_in = Some(name.with_schema(PG_CATALOG));
-        match Dictionary::named(name.local()) {
-            Some(Dictionary::Unaccent) => made.or(built_in.filter(|_| {
-                may_be_built_in(name) || self.qualifies(name.schema(), Some("unaccent"))
-            })),
-            Some(_) if may_be_built_in(name) => built_in,
-            _ => made,
-        }
+        let Some(dictionary) = Dictionary::named(name.local()) else { return made };
+        let extension = matches!(dictionary, Dictionary::Unaccent).then_some("unaccent");
+        let is_hidden = |made: &QualifiedName| {
+            name.is_unqualified()
+                && Names::new(self, path).comes_first(extension, made.schema()) == Some(true)
+        };
+        let is_built_in = may_be_built_in(name) || self.qualifies(name.schema(), extension);
+        made.filter(|made| !is_hidden(made)).or(is_built_in.then(|| name.with_schema(PG_CATALOG)))
     }
 
     /// The oid of a dictionary that a configuration names.
@@ -72,7 +73,10 @@ impl CatalogSnapshot {
             all.push((def.name.sql_with_schema(), def));
             let bare = QualifiedName::unqualified(def.name.local());
             let is_hidden = match kind {
-                ListedKind::Configuration => built_in_config(&bare).is_some(),
+                ListedKind::Configuration => {
+                    built_in_config(&bare).is_some()
+                        && Names::new(self, path).comes_first(None, def.name.schema()) == Some(true)
+                }
                 _ => self.dictionary_name(&bare, path).is_none_or(|found| found != def.name),
             };
             if !is_hidden && self.find_listed(kind, &bare, path) == Some(def) {

@@ -2,6 +2,7 @@
 
 pub mod generated;
 pub mod objects;
+pub(crate) mod precedence;
 pub mod reader;
 mod relations;
 pub mod search_path;
@@ -42,16 +43,24 @@ fn no_schema(schema: &str) -> SqlError {
 pub struct Names<'a> {
     catalog: Option<&'a CatalogSnapshot>,
     path: &'a [String],
+    /// The text is stored resolved, so the name of a user's type has its schema.
+    is_resolved: bool,
 }
 
 impl<'a> Names<'a> {
     /// For a text without a catalog: every schema counts as existing,
     /// and an unqualified name is in `public`.
-    pub const UNKNOWN: Self = Self { catalog: None, path: &[] };
+    pub const UNKNOWN: Self = Self { catalog: None, path: &[], is_resolved: false };
 
     /// The names that a session with this path sees.
     pub fn new(catalog: &'a CatalogSnapshot, path: &'a [String]) -> Self {
-        Self { catalog: Some(catalog), path }
+        Self { catalog: Some(catalog), path, is_resolved: false }
+    }
+
+    /// The same for a text that may be stored resolved. No later object changes its meaning.
+    #[must_use]
+    pub fn resolved_if(self, is_resolved: bool) -> Self {
+        Self { is_resolved, ..self }
     }
 
     /// The catalog, if it is known.

@@ -115,9 +115,11 @@ impl Objects<'_> {
     /// Whether a type is found without its schema.
     pub fn finds_type(self, name: &QualifiedName) -> bool {
         self.finds(name, |name| {
-            let built_in = built_in::type_named(name.schema(), name.local());
-            built_in.is_some_and(|row| row.extension().is_none())
-                || self.catalog.id_of_type(name).is_some()
+            let is_there = |row: Row| {
+                row.extension().is_none_or(|extension| self.catalog.extension(extension).is_some())
+                    && self.catalog.schema_of(row) == name.schema()
+            };
+            PG_TYPE.named(name.local()).any(is_there) || self.catalog.id_of_type(name).is_some()
         })
     }
 

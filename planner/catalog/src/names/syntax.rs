@@ -29,6 +29,11 @@ pub fn object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<QualifiedNa
     names.existing(&parts(name)?)
 }
 
+/// [`Names::user_type_name`] for a syntax tree.
+pub fn user_type_name(name: &ObjectName, names: Names<'_>) -> Option<QualifiedName> {
+    names.user_type_name(&parts(name).ok()?)
+}
+
 /// The qualified name of an object that a text names.
 pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<QualifiedName> {
     object_name(

@@ -3,12 +3,12 @@
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::tokens::parser_error;
+use quorate_types::PgType;
 use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::is_of_extension;
-use quorate_types::{PgType, Simple};
 use sqlparser::ast::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
 };
@@ -20,7 +20,8 @@ use super::{cast_target, undefined_type};
 use crate::built_in;
 use crate::extensions;
 use crate::names::Names;
-use crate::names::syntax::{folded, object_name, object_named};
+use crate::names::precedence::is_built_in_type;
+use crate::names::syntax::{folded, object_name, object_named, user_type_name};
 use crate::schemas::PG_CATALOG;
 use crate::store::snapshot::CatalogSnapshot;
 
@@ -96,7 +97,7 @@ pub fn pg_type(ty: &DataType, names: Names<'_>) -> SqlResult<PgType> {
 
 fn is_domain(ty: &DataType, names: Names<'_>) -> bool {
     let DataType::Custom(name, _) = ty else { return false };
-    let def = || names.catalog()?.user_type(&object_name(name, names).ok()?);
+    let def = || names.catalog()?.user_type(&user_type_name(name, names)?);
     def().is_some_and(|def| def.domain().is_some())
 }
 
@@ -145,24 +146,18 @@ fn named_oids(ty: &DataType, names: Names<'_>) -> Option<(u32, u32)> {
     let is_plain = name.0.len() == 1;
     let schema = if is_plain { PG_CATALOG } else { full.schema() };
     if let Some(row) = built_in::type_named(schema, full.local())
-        .filter(|_| !is_recent(full.local()) || cast_target(&full, names).is_none())
+        .filter(|_| !is_built_in_type(full.local()) || user_type_name(name, names).is_none())
     {
         return Some((row.oid(), row.number("typarray")));
     }
     let catalog = names.catalog()?;
+    let full = user_type_name(name, names)?;
     let of_relation =
         || catalog.table(&full).map(|def| def.id).or(catalog.view(&full).map(|def| def.id));
     match catalog.user_type(&full) {
         Some(def) => Some((def.id.oid(), def.id.oid() + 1)),
         None => of_relation().map(crate::ObjectId::row_type_oids),
     }
-}
-
-/// Whether a user's type may be older than the built-in one of this name. It then keeps the name.
-fn is_recent(name: &str) -> bool {
-    use Simple::{AclItem, Lsn, RefCursor, Reg, Tid, Xid};
-    matches!(Simple::by_name(name), Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor))
-        || name != "citext" && is_of_extension(name)
 }
 
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
@@ -189,8 +184,8 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     let found = PgType::with_modifiers(&last, &numbers.map_err(|_| undefined())?)?;
     let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
     let is_defined =
-        || object_name(name, names).is_ok_and(|name| cast_target(&name, names).is_some());
-    if let Some(found) = found.filter(|_| !is_recent(&last) || !is_defined()) {
+        || user_type_name(name, names).is_some_and(|name| cast_target(&name, names).is_some());
+    if let Some(found) = found.filter(|_| !is_defined()) {
         return Ok(found);
     }
     const KNOWN: [&str; 7] =
@@ -237,16 +232,17 @@ pub fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
         ty => (ty, false),
     };
     // A domain, which a cast may not name.
-    let is_qualified = matches!(element, DataType::Custom(name, _) if name.0.len() > 1);
     let is_users = |name: &QualifiedName| {
         let is_built_in = PgType::by_name(name.local()).is_some();
-        if is_built_in && !is_qualified && !is_recent(name.local()) {
-            return None;
-        }
         let is_table = |catalog: &CatalogSnapshot| catalog.table(name).is_some() && !is_built_in;
-        names.catalog().map(|catalog| catalog.user_type(name).is_some() || is_table(catalog))
+        names
+            .catalog()
+            .is_some_and(|catalog| catalog.user_type(name).is_some() || is_table(catalog))
     };
-    if let Some(name) = name_of(element).filter(|name| is_users(name).unwrap_or(false)) {
+    if let DataType::Custom(written, modifiers) = element
+        && modifiers.is_empty()
+        && let Some(name) = user_type_name(written, names).filter(is_users)
+    {
         return Ok(NewType::Named { name, array });
     }
     match pg_type(ty, names) {

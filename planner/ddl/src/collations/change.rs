@@ -5,7 +5,7 @@ use quorate_catalog::names::reader::DropOptions;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::PgType;
-use quorate_types::collation::{Collated, Collation};
+use quorate_types::collation::{BYTEWISE, Collated, Collation, language_tag};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
@@ -62,7 +62,23 @@ impl NewCollation {
         };
         let collation = Collation::new(name.local(), locale.as_deref(), is_deterministic)?;
         collation.check_options()?;
+        check_name(&collation)?;
         Ok(Collated::of(PgType::Text, &collation))
+    }
+}
+
+/// The name of a built-in collation always means that one, so it cannot stand for other rules.
+fn check_name(new: &Collation) -> SqlResult<()> {
+    let rules = |collation: &Collation| {
+        (collation.locale.as_deref().map(language_tag), collation.is_deterministic)
+    };
+    let bytewise = BYTEWISE.contains(&&*new.name).then_some((None, true));
+    match bytewise.or_else(|| Collation::of_icu(&new.name).as_ref().map(rules)) {
+        Some(built_in) if built_in != rules(new) => Err(SqlError::unsupported(format_args!(
+            "a collation with the name of the built-in \"{}\" and other rules",
+            new.name
+        ))),
+        _ => Ok(()),
     }
 }
 

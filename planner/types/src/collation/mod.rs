@@ -80,7 +80,7 @@ const IGNORED_OPTIONS: [(&str, &str); 4] =
     [("th-", "-ka-noignore-"), ("fr-ca-", "-kb-false-"), ("", "-posix-"), ("", "-vt-")];
 
 /// The language tag of a locale such as `de_AT@colStrength=primary`.
-pub(crate) fn language_tag(locale: &str) -> String {
+pub fn language_tag(locale: &str) -> String {
     let locale = locale.to_lowercase();
     let (language, options) = locale.split_once('@').unwrap_or((&locale, ""));
     let language = language.split('.').next().filter(|code| !code.is_empty() && *code != "root");
