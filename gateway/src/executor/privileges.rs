@@ -12,7 +12,7 @@ use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::ddl::grants::Issuer;
 use quorate_planner::ddl::roles::{NewPassword, RoleOp};
 use quorate_planner::ddl::routines::Property;
-use quorate_planner::ddl::{BoundDdl, DdlOp};
+use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::copy::{Copy, Of};
@@ -321,6 +321,7 @@ impl Privileges {
         &self,
         settings: &SessionSettings,
         op: &DdlOp,
+        origin: Origin,
         has_database_defaults: bool,
     ) -> Result<BoundDdl, SqlError> {
         let catalog = &self.catalog;
@@ -380,7 +381,7 @@ impl Privileges {
         {
             *owner = None;
         }
-        let bound = BoundDdl::new(op, catalog, self.role);
+        let bound = BoundDdl::with_origin(op, origin, catalog, self.role);
         bound.check(catalog).map(|()| bound)
     }
 }

@@ -7,7 +7,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 
 use crate::names::Name;
-use crate::rights::{Needs, Requirement};
+use crate::rights::{Needs, Origin, Requirement};
 use crate::statement::DdlOp;
 
 /// A statement, or one part of it, that is ready to be applied.
@@ -17,6 +17,7 @@ pub struct BoundDdl {
     pub op: DdlOp,
     /// The role that runs it.
     pub role: ObjectId,
+    origin: Origin,
     /// The relations and types that it names. An index has the id of its table.
     targets: Vec<(QualifiedName, ObjectId)>,
     requirements: Vec<Requirement>,
@@ -31,22 +32,38 @@ fn id_of(catalog: &CatalogSnapshot, name: &QualifiedName) -> Option<ObjectId> {
 }
 
 impl BoundDdl {
-    /// Binds a statement whose names are resolved.
-    pub fn new(mut op: DdlOp, catalog: &CatalogSnapshot, role: ObjectId) -> Self {
+    /// Binds a user's statement whose names are resolved.
+    pub fn new(op: DdlOp, catalog: &CatalogSnapshot, role: ObjectId) -> Self {
+        Self::with_origin(op, Origin::Written, catalog, role)
+    }
+
+    /// The same for a statement of any origin.
+    pub fn with_origin(
+        mut op: DdlOp,
+        origin: Origin,
+        catalog: &CatalogSnapshot,
+        role: ObjectId,
+    ) -> Self {
         let target = |name: Name<'_>| match name {
             Name::Existing { name, .. } => Some((name.clone(), id_of(catalog, name)?)),
             _ => None,
         };
         let targets = op.names().into_iter().filter_map(target).collect();
-        let requirements = Needs::of(catalog, role, |needs| needs.statement(&op));
+        let requirements = Needs::of(catalog, role, |needs| needs.statement(&op, origin));
         Self {
             op,
             role,
+            origin,
             targets,
             requirements,
             database: catalog.database(),
             bound_in: catalog.stamp(),
         }
+    }
+
+    /// The origin of one of the statement's parts.
+    pub fn origin_of(&self, part: &DdlOp) -> Origin {
+        if *part == self.op { self.origin } else { Origin::Derived }
     }
 
     /// Checks that the statement may be applied to a catalog, which may be newer than the one that
@@ -68,6 +85,7 @@ impl BoundDdl {
             return Err(schema_changed());
         }
         // The statement may reach more objects now, for example by `CASCADE`.
-        Needs::of(catalog, self.role, |needs| needs.statement(&self.op)).iter().try_for_each(check)
+        let now = Needs::of(catalog, self.role, |needs| needs.statement(&self.op, self.origin));
+        now.iter().try_for_each(check)
     }
 }

@@ -50,5 +50,6 @@ pub mod types;
 pub mod views;
 
 pub use bound::BoundDdl;
+pub use rights::Origin;
 pub use statement::{DdlOp, Parsed};
 pub use steps::Step;

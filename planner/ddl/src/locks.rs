@@ -60,16 +60,12 @@ fn subjects(op: &DdlOp, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
 }
 
 impl Trial {
-    /// Tries a statement as a role.
-    pub fn of(
-        op: &DdlOp,
-        catalog: &Arc<CatalogSnapshot>,
-        system: &dyn SystemTables,
-        role: ObjectId,
-    ) -> Self {
+    /// Tries a statement as its role.
+    pub fn of(bound: &BoundDdl, catalog: &Arc<CatalogSnapshot>, system: &dyn SystemTables) -> Self {
+        let op = &bound.op;
         let mut trial = Self::default();
         let (tried, dependencies) =
-            Dependencies::record(catalog, || trial.run(op, catalog, system, role));
+            Dependencies::record(catalog, || trial.run(bound, catalog, system));
         trial.add_dependencies(catalog, dependencies.objects());
         // Queries go on while a table is filled anew.
         if matches!(op, DdlOp::View(ViewOp::Refresh { .. })) {
@@ -109,16 +105,16 @@ impl Trial {
 
     fn run(
         &mut self,
-        op: &DdlOp,
+        bound: &BoundDdl,
         catalog: &CatalogSnapshot,
         system: &dyn SystemTables,
-        role: ObjectId,
     ) -> SqlResult<()> {
-        BoundDdl::new(op.clone(), catalog, role).check(catalog)?;
+        bound.check(catalog)?;
         let mut ids = unused_ids();
         let mut before = catalog.clone();
-        for part in op.parts(catalog)? {
-            BoundDdl::new(part.clone(), &before, role).check(&before)?;
+        for part in bound.op.parts(catalog)? {
+            let origin = bound.origin_of(&part);
+            BoundDdl::with_origin(part.clone(), origin, &before, bound.role).check(&before)?;
             let change = part.apply(&before, system, &mut ids, Timestamp::ZERO)?;
             let mut next = after(&before, &change)?;
             if let Some(work) = change.work {

@@ -4,14 +4,27 @@
 //! An object that does not exist needs no right: its absence is reported when the statement is
 //! applied.
 
+use quorate_catalog::databases::MAIN;
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::roles::privileges::{Need, check_needs, relation};
 use quorate_catalog::roles::{Access, On, Rights, Sort, denied, not_owner};
 use quorate_catalog::{CatalogSnapshot, NewType, ObjectId};
+use quorate_types::PgType;
+use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use crate::statement::DdlOp;
+
+/// Where a statement comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// A user has written it.
+    Written,
+    /// It follows from a statement whose rights have been checked. The owner of a table may take
+    /// such a step for the table's partitions, and in their schemas.
+    Derived,
+}
 
 /// Something that a role may have. A superuser has all.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +87,7 @@ impl Requirement {
     }
 }
 
-/// Checks that a role owns a relation, if that exists.
+/// Checks that a role owns a relation or an index, if that exists.
 ///
 /// # Errors
 /// `42501`
@@ -83,7 +96,10 @@ pub fn check_owner(
     role: ObjectId,
     name: &QualifiedName,
 ) -> SqlResult<()> {
-    Needs::check(catalog, role, |needs| needs.owns(Sort::Table, name))
+    Needs::check(catalog, role, |needs| {
+        needs.owns(Sort::Table, name);
+        needs.owns_index(name);
+    })
 }
 
 /// Checks that a role may create an object of this name.
@@ -101,6 +117,7 @@ pub fn check_creates(
 /// Collects the requirements of a statement, in the order in which they are checked.
 pub(crate) struct Needs<'a> {
     pub catalog: &'a CatalogSnapshot,
+    pub origin: Origin,
     all: Vec<Requirement>,
 }
 
@@ -111,7 +128,7 @@ impl<'a> Needs<'a> {
         role: ObjectId,
         list: impl FnOnce(&mut Self),
     ) -> Vec<Requirement> {
-        let mut needs = Self { catalog, all: Vec::new() };
+        let mut needs = Self { catalog, origin: Origin::Written, all: Vec::new() };
         if !catalog.access().is_superuser(role) {
             list(&mut needs);
         }
@@ -126,7 +143,8 @@ impl<'a> Needs<'a> {
         Self::of(catalog, role, list).iter().try_for_each(|need| need.check(catalog, role))
     }
 
-    pub fn statement(&mut self, op: &DdlOp) {
+    pub fn statement(&mut self, op: &DdlOp, origin: Origin) {
+        self.origin = origin;
         match op {
             DdlOp::Table(op) => self.table(op),
             DdlOp::Index(op) => self.index(op),
@@ -191,6 +209,32 @@ impl<'a> Needs<'a> {
         );
     }
 
+    /// Creating an index or a sequence for a table, in that table's schema.
+    pub fn creates_beside(&mut self, table: &QualifiedName) {
+        if self.origin == Origin::Written && self.catalog.table(table).is_some() {
+            self.creates(table);
+        }
+    }
+
+    /// Creating schemas and publications in the database.
+    pub fn creates_in_database(&mut self) {
+        let right = Right::Privileges(self.catalog.database(), Sort::Database, Rights::CREATE);
+        self.any_of([right], denied("database", self.catalog.home().as_deref().unwrap_or(MAIN)));
+    }
+
+    /// Giving an object in a schema to another role, which must be allowed to create it there.
+    pub fn gives_in_schema(&mut self, schema: &str, owner: ObjectId, to: &str) {
+        let catalog = self.catalog;
+        let access = catalog.access();
+        if let Some(role) = access.role_named(to).filter(|role| role.id != owner)
+            && !is_temporary(schema)
+            && let Ok(on) = catalog.schema_object(schema)
+            && !access.rights(role.id, on, Sort::Schema).has(Rights::CREATE)
+        {
+            self.any_of([], denied("schema", schema));
+        }
+    }
+
     /// Looking a name up in its schema. That of a schema or a database has none.
     pub fn names(&mut self, name: &QualifiedName) {
         if !name.is_unqualified() && !is_temporary(name.schema()) {
@@ -198,13 +242,14 @@ impl<'a> Needs<'a> {
         }
     }
 
-    /// Owning an object, or a table that it is a partition of.
+    /// Owning an object. For a derived step, a table that it is a partition of counts too.
     pub fn owns(&mut self, sort: Sort, name: &QualifiedName) {
         let catalog = self.catalog;
         let Ok(on) = catalog.object(sort, name) else { return };
         self.names(name);
         let id = if let On::Object(id) = on { Some(id) } else { None };
         let parents = id
+            .filter(|_| self.origin == Origin::Derived)
             .and_then(|id| catalog.table_by_id(id))
             .into_iter()
             .flat_map(|table| catalog.ancestors(table));
@@ -244,19 +289,37 @@ impl<'a> Needs<'a> {
         self.any_of([Right::Privileges(on, Sort::Table, rights)], denied("table", name.local()));
     }
 
-    /// Using a type.
+    /// Naming a type, and using it.
     pub fn uses(&mut self, ty: &NewType) {
-        let name = match ty {
-            NewType::Named { name, .. } => name,
-            NewType::Collated(base, _) => return self.uses(base),
-            NewType::Known(_) | NewType::Written(_) => return,
-        };
-        let Ok(on) = self.catalog.object(Sort::Type, name) else { return };
-        self.names(name);
-        self.any_of(
-            [Right::Privileges(on, Sort::Type, Rights::USAGE)],
-            denied("type", &name.sql()),
-        );
+        match ty {
+            NewType::Named { name, .. } => {
+                self.names(name);
+                self.catalog.user_type(name).into_iter().for_each(|def| self.uses_type(def.id));
+            }
+            NewType::Collated(base, collation) => {
+                self.uses(base);
+                self.names_collation(collation);
+            }
+            NewType::Known(_) | NewType::Written(_) => {}
+        }
+    }
+
+    /// Using the type of a column that is copied from a query or from another table.
+    pub fn copies_column(&mut self, ty: PgType, domain: Option<ObjectId>) {
+        let element = element_of(ty).unwrap_or(ty);
+        let defined = ObjectId::of_oid(element.oid()).filter(|_| element.is_of_a_user());
+        domain.or(defined).into_iter().for_each(|id| self.uses_type(id));
+    }
+
+    fn uses_type(&mut self, id: ObjectId) {
+        let Some(def) = self.catalog.type_by_id(id) else { return };
+        let right = Right::Privileges(On::Object(id), Sort::Type, Rights::USAGE);
+        self.any_of([right], denied("type", &def.name.sql()));
+    }
+
+    /// Naming a collation, if it is a user's.
+    pub fn names_collation(&mut self, name: &QualifiedName) {
+        self.catalog.made_collation(name).into_iter().for_each(|def| self.names(&def.name));
     }
 
     /// Naming a routine, and executing it.

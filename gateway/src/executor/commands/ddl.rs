@@ -10,7 +10,7 @@ use quorate_planner::ddl::grants::{AccessOp, Objects};
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::rights::check_creates;
 use quorate_planner::ddl::schemas::SchemaOp;
-use quorate_planner::ddl::{BoundDdl, DdlOp};
+use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::names::QualifiedName;
@@ -60,11 +60,11 @@ impl Executor {
             else {
                 return Err(SqlError::internal("a schema change that is not prepared"));
             };
-            if !self.lock_for(op, &settled.objects, &prepared.statement.text).await? {
+            let text = &prepared.statement.text;
+            if !self.lock_for(op, Origin::Written, &settled.objects, text).await? {
                 let triggers = self.event_triggers(op);
-                let text = &prepared.statement.text;
                 return match triggers.is_empty() {
-                    true => self.ddl(op).await,
+                    true => self.ddl(op, Origin::Written).await,
                     false => Box::pin(self.ddl_with_events((op, text), &triggers)).await,
                 };
             }
@@ -72,22 +72,22 @@ impl Executor {
     }
 
     /// Runs a schema change that has its locks, and releases them unless a transaction is open.
-    pub(super) async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
-        let done = Box::pin(self.run_parts(op)).await;
+    pub(super) async fn ddl(&mut self, op: &DdlOp, origin: Origin) -> Result<Outcome, SqlError> {
+        let done = Box::pin(self.run_parts(op, origin)).await;
         if self.txn.is_idle() {
             self.txn.locks.back_to(0);
         }
         done
     }
 
-    async fn run_parts(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
+    async fn run_parts(&mut self, op: &DdlOp, origin: Origin) -> Result<Outcome, SqlError> {
         let for_older_nodes = self.index_for_older_nodes(op).await?;
         let op = for_older_nodes.as_deref().unwrap_or(op);
         let is_new_format =
             matches!(op, DdlOp::Access(AccessOp::Grant { on: Objects::Later { .. }, .. }))
                 && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;
         let notice = password::notice(op);
-        let bound = self.privileges().issued(&self.settings, op, is_new_format)?;
+        let bound = self.privileges().issued(&self.settings, op, origin, is_new_format)?;
         self.txn.check_database()?;
         let op = &bound.op;
         notice.iter().for_each(|notice| self.notices.note(notice));
@@ -108,7 +108,9 @@ impl Executor {
                     self.begin_implicit();
                 }
                 for part in &ops {
-                    let part = self.privileges().issued(&self.settings, part, is_new_format)?;
+                    let origin = bound.origin_of(part);
+                    let part =
+                        self.privileges().issued(&self.settings, part, origin, is_new_format)?;
                     let (triggers, needs) = self.gateway.planner().truncate_triggers(
                         &part.op,
                         &self.txn.catalog(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::listed::events::{Event, EventTrigger};
-use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::{DdlOp, Origin};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::rows::{Demands, Run, supervised};
@@ -42,10 +42,10 @@ impl Executor {
         self.fire_event(Event::Start, triggers, (&Report::before(op), text)).await?;
         if is_alone && !self.txn.is_idle() {
             Box::pin(self.finish_implicit()).await?;
-            while self.lock_for(op, &[], text).await? {}
+            while self.lock_for(op, Origin::Written, &[], text).await? {}
         }
         let before = self.txn.catalog();
-        let done = self.ddl(op).await?;
+        let done = self.ddl(op, Origin::Written).await?;
         let report = Report::after(op, [&before, &self.txn.catalog()])?;
         for event in [Event::Drop, Event::End].into_iter().filter(|event| report.has(*event)) {
             self.fire_event(event, triggers, (&report, text)).await?;

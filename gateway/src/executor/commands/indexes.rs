@@ -7,7 +7,7 @@ use quorate_planner::catalog::roles::On;
 use quorate_planner::ddl::indexes::{IndexOp, NewIndex, reindex};
 use quorate_planner::ddl::partitions::attach::missing_indexes;
 use quorate_planner::ddl::rights::check_owner;
-use quorate_planner::ddl::{BoundDdl, DdlOp};
+use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Reindex;
 use quorate_proto::Feature;
@@ -42,7 +42,7 @@ impl Executor {
             let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
             for (table, op) in missing_indexes(&catalog, *id) {
                 let role = catalog.access().owner(On::Object(table));
-                let bound = BoundDdl::new(op, &catalog, role);
+                let bound = BoundDdl::with_origin(op, Origin::Derived, &catalog, role);
                 let home = Some(&self.client.home);
                 let locker = self.locker("ATTACH PARTITION");
                 if let Err(error) = self
@@ -64,7 +64,7 @@ impl Executor {
         let catalog = self.txn.catalog();
         let role = self.privileges().role;
         let is_named = matches!(asked, Reindex::Index(_) | Reindex::Table(_));
-        if let Reindex::Table(name) = asked {
+        if let Reindex::Index(name) | Reindex::Table(name) = asked {
             check_owner(&catalog, role, name)?;
         }
         for (table, op) in reindex::builds(asked, &catalog)? {
@@ -76,11 +76,11 @@ impl Executor {
                 let settle =
                     || self.gateway.planner().settle_ddl(&op, &catalog, &self.planner_settings);
                 let op = self.client.watched(settle)?;
-                while self.lock_for(&op, &[], "REINDEX").await? {}
-                self.ddl(&op).await?;
+                while self.lock_for(&op, Origin::Derived, &[], "REINDEX").await? {}
+                self.ddl(&op, Origin::Derived).await?;
                 if let Some(op) = reindex::clean_up(&self.txn.catalog(), table.id) {
-                    while self.lock_for(&op, &[], "REINDEX").await? {}
-                    self.ddl(&op).await?;
+                    while self.lock_for(&op, Origin::Derived, &[], "REINDEX").await? {}
+                    self.ddl(&op, Origin::Derived).await?;
                 }
             }
         }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quorate_planner::catalog::store::impact::{LockSet, is_object, is_of_session};
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, Link, ObjectId, TableDef};
-use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::locks::Trial;
+use quorate_planner::ddl::{DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::System;
 use quorate_planner::kv::{KvTxn as _, TableMode};
@@ -38,6 +38,7 @@ impl Executor {
     pub(crate) async fn lock_for(
         &mut self,
         op: &DdlOp,
+        origin: Origin,
         objects: &[ObjectId],
         text: &str,
     ) -> Result<bool, SqlError> {
@@ -47,10 +48,9 @@ impl Executor {
             return Ok(false);
         }
         let catalog = self.txn.catalog();
-        let privileges = self.privileges();
-        let op = &privileges.issued(&self.settings, op, false)?.op;
-        let mut trial =
-            self.client.watched(|| Ok(Trial::of(op, &catalog, &System, privileges.role)))?;
+        let bound = self.privileges().issued(&self.settings, op, origin, false)?;
+        let op = &bound.op;
+        let mut trial = self.client.watched(|| Ok(Trial::of(&bound, &catalog, &System)))?;
         trial.add_dependencies(&catalog, objects.iter().copied());
         let is_alone = self.txn.is_idle()
             && !self.situation.in_list

@@ -402,14 +402,17 @@ impl Binder<'_> {
             [&modify.old, &modify.new].map(|row| self.table_item(def, row, Some(access), u32::MAX));
         // A row that an `INSERT` or a `DELETE` lacks is NULL as a whole, and its key is never NULL.
         let key = def.indexes.first().and_then(|key| def.position(key.columns.first()?.column));
+        let system = |name: &str, value: Expr| Attribute {
+            guard: Some((access, WHOLE_TABLE)),
+            ..Attribute::new(name, value)
+        };
         let xmax = key.filter(|_| modify.command == Command::Insert).map(|place| {
             // Clients ask whether it is 0, which tells them that an upsert has inserted the row.
             let number = |value| Expr::constant(Datum::Int(value), PgType::Oid);
             let branches = vec![self.column(modify.old[place]).is_null(), number(0), number(1)];
-            Attribute::new("xmax", Expr::new(Kind::Case, PgType::Oid, branches))
+            system("xmax", Expr::new(Kind::Case, PgType::Oid, branches))
         });
-        let leaf = Attribute::new("tableoid", self.column(modify.leaf));
-        let mut leaf = Attribute { guard: Some((access, WHOLE_TABLE)), ..leaf };
+        let mut leaf = system("tableoid", self.column(modify.leaf));
         let has_leaf = !def.is_view() && modify.command != Command::Delete;
         let mut shown = new.columns.clone();
         if modify.command == Command::Merge {
@@ -438,7 +441,7 @@ impl Binder<'_> {
             items[0].system.retain(|column| column.name != "ctid");
             let stamp =
                 Expr::new(Kind::Session(SessionValue::RowVersion), version::TYPE, Vec::new());
-            items[0].version = has_leaf.then(|| Attribute::new(super::versions::NAME, stamp));
+            items[0].version = has_leaf.then(|| system(super::versions::NAME, stamp));
         }
         items[0].system.extend(xmax);
 

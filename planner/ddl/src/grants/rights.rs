@@ -1,6 +1,6 @@
 //! The rights that statements on grants need.
 
-use quorate_catalog::roles::On;
+use quorate_catalog::roles::{On, Sort};
 
 use super::{AccessOp, Objects};
 use crate::rights::{Needs, Right, refusal};
@@ -37,8 +37,16 @@ impl Needs<'_> {
                 self.owns(*sort, name);
                 routine.iter().for_each(|name| self.owns_named(name));
                 self.gives_to(to);
-                if let Ok(on @ On::Database(_)) = catalog.object(*sort, name) {
-                    self.gives_database(on, to);
+                let access = catalog.access();
+                if let Some(def) = routine.as_ref().and_then(|name| name.find(catalog).ok()) {
+                    self.gives_in_schema(def.name.schema(), access.owner(On::Object(def.id)), to);
+                }
+                let Ok(on) = catalog.object(*sort, name) else { return };
+                match sort {
+                    Sort::Database => self.gives_database(on, to),
+                    Sort::Schema if access.name_of(access.owner(on)) == to => {}
+                    Sort::Schema => self.creates_in_database(),
+                    _ => self.gives_in_schema(name.schema(), access.owner(on), to),
                 }
             }
             AccessOp::DropOwned { roles, .. } => {

@@ -10,10 +10,7 @@ impl Needs<'_> {
         match op {
             IndexOp::Create(new) => {
                 self.owns(Sort::Table, &new.table);
-                // For the index of a partition, only the schema of its parent counts.
-                if !new.only {
-                    self.creates(&new.table);
-                }
+                self.creates_beside(&new.table);
             }
             IndexOp::Rebuild { index, .. } => self.owns_index(index),
             IndexOp::Drop { names, .. } => names.iter().for_each(|name| self.owns_index(name)),

@@ -68,6 +68,20 @@ pub enum ListedAction {
     },
 }
 
+impl ListedAction {
+    /// The other configurations and dictionaries that the action names, as they were written.
+    fn search_objects(&self) -> Vec<&QualifiedName> {
+        match self {
+            Self::CreateConfiguration(source) => source.iter().collect(),
+            Self::Remap(_, Remapping::Add(names) | Remapping::Alter(names)) => {
+                names.iter().collect()
+            }
+            Self::Remap(_, Remapping::Replace(old, new)) => vec![old, new],
+            _ => Vec::new(),
+        }
+    }
+}
+
 /// A statement on listed objects.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ListedOp {

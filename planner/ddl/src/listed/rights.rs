@@ -12,6 +12,7 @@ impl Needs<'_> {
         if op.kind == ListedKind::EventTrigger {
             return self.superuser("must be superuser to create, alter or drop an event trigger");
         }
+        op.action.search_objects().into_iter().for_each(|name| self.names(name));
         if let ListedAction::Publish(change) = &op.action {
             self.publishes(change);
         } else if op.creates() {
@@ -24,7 +25,11 @@ impl Needs<'_> {
                 self.names(&def.name);
             }
             let refusal = not_owner(op.kind.words(), def.name.local());
-            self.any_of([Right::Inherits(catalog.owner_of_listed(def))], refusal);
+            let owner = catalog.owner_of_listed(def);
+            self.any_of([Right::Inherits(owner)], refusal);
+            if let ListedAction::Owner(role) = &op.action {
+                self.gives_in_schema(def.name.schema(), owner, role);
+            }
         }
         if let ListedAction::Owner(role) = &op.action {
             self.gives_to(role);

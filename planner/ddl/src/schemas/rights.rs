@@ -1,11 +1,10 @@
 //! The rights that statements on schemas need.
 
-use quorate_catalog::databases::MAIN;
-use quorate_catalog::roles::{Rights, Sort, denied};
+use quorate_catalog::roles::Sort;
 use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 
 use super::SchemaOp;
-use crate::rights::{Needs, Right};
+use crate::rights::Needs;
 
 impl Needs<'_> {
     pub(crate) fn schema(&mut self, op: &SchemaOp) {
@@ -15,19 +14,16 @@ impl Needs<'_> {
             }
             SchemaOp::Create { owner, .. } => {
                 owner.iter().for_each(|name| self.gives_to(name));
-                let right =
-                    Right::Privileges(self.catalog.database(), Sort::Database, Rights::CREATE);
-                self.any_of(
-                    [right],
-                    denied("database", self.catalog.home().as_deref().unwrap_or(MAIN)),
-                );
+                self.creates_in_database();
             }
             SchemaOp::Drop { names, .. } => {
                 names.iter().for_each(|name| self.owns_unqualified(Sort::Schema, name))
             }
-            SchemaOp::Rename(name, _) | SchemaOp::Comment(name, _) => {
-                self.owns_unqualified(Sort::Schema, name)
+            SchemaOp::Rename(name, _) => {
+                self.owns_unqualified(Sort::Schema, name);
+                self.creates_in_database();
             }
+            SchemaOp::Comment(name, _) => self.owns_unqualified(Sort::Schema, name),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The rights that statements on tables need.
 
+use quorate_catalog::ObjectId;
 use quorate_catalog::roles::privileges::Need;
-use quorate_catalog::roles::{Rights, Sort};
+use quorate_catalog::roles::{On, Rights, Sort, not_owner};
 use quorate_types::names::QualifiedName;
 
 use super::buckets::BucketChange;
@@ -9,7 +10,7 @@ use super::options::TableOptions;
 use super::sharding::ShardOptions;
 use super::{Alteration, NewColumn, NewSequence, TableOp};
 use crate::constraints::foreign_keys::{NewForeignKey, truncated};
-use crate::rights::Needs;
+use crate::rights::{Needs, Origin, Right};
 use crate::statement::DdlOp;
 
 impl Needs<'_> {
@@ -22,7 +23,7 @@ impl Needs<'_> {
                 self.joins(&options.sharding);
                 columns.iter().for_each(|column| self.adds(column));
                 foreign_keys.iter().for_each(|key| self.refers(key));
-                likes.iter().for_each(|like| self.may(&like.source, Rights::SELECT));
+                likes.iter().for_each(|like| self.copies(&like.source));
                 partition_of.iter().for_each(|of| self.owns(Sort::Table, &of.0));
             }
             TableOp::Drop { names, .. } => self.drops(Sort::Table, names),
@@ -36,16 +37,58 @@ impl Needs<'_> {
             TableOp::Alter { table, alterations, .. }
             | TableOp::AlterRelation { name: table, alterations, .. } => {
                 self.owns_index(table);
-                // A default partition is scanned for rows that belong to another partition.
-                if !alterations.contains(&Alteration::LookAtBound) {
-                    self.owns(Sort::Table, table);
+                match alterations.as_slice() {
+                    // A default partition is scanned for rows that belong to another partition.
+                    [.., Alteration::LookAtBound] => {}
+                    [Alteration::Detach(_)] | [Alteration::Only, Alteration::Detach(_)] => {
+                        self.names(table)
+                    }
+                    _ => self.owns(Sort::Table, table),
                 }
+                self.alters_partitions(table, alterations);
                 alterations.iter().for_each(|alteration| self.alters(table, alteration));
                 let regrouped = BucketChange::of_alterations(self.catalog, table, alterations);
                 for member in regrouped.iter().flat_map(|change| &change.members) {
                     self.owns(Sort::Table, &member.name);
                 }
             }
+        }
+    }
+
+    /// `LIKE`
+    fn copies(&mut self, source: &QualifiedName) {
+        self.may(source, Rights::SELECT);
+        let catalog = self.catalog;
+        let columns = catalog.id_of_relation(source).map(|id| catalog.columns_by_id(id));
+        for column in columns.unwrap_or_default() {
+            let domain = column.domain.and_then(|domain| ObjectId::of_oid(domain.oid));
+            self.copies_column(column.ty, domain);
+        }
+    }
+
+    /// A change of a table's columns or checks needs the rights of its partitions' owners.
+    fn alters_partitions(&mut self, name: &QualifiedName, alterations: &[Alteration]) {
+        use Alteration as A;
+        let changes_columns = |alteration: &Alteration| {
+            matches!(
+                alteration,
+                A::AddColumn { .. }
+                    | A::DropColumn { .. }
+                    | A::RenameColumn(..)
+                    | A::SetDefault(..)
+                    | A::SetNullable(..)
+                    | A::SetType(..)
+                    | A::AddCheck(..)
+            )
+        };
+        let reaches_them = self.origin == Origin::Written
+            && !alterations.contains(&A::Only)
+            && alterations.iter().any(changes_columns);
+        let catalog = self.catalog;
+        let Some(table) = catalog.table(name).filter(|_| reaches_them) else { return };
+        for partition in catalog.with_partitions(table).iter().skip(1) {
+            let refusal = not_owner("table", partition.name.local());
+            self.any_of([Right::Owns(On::Object(partition.id))], refusal);
         }
     }
 
@@ -90,8 +133,17 @@ impl Needs<'_> {
                 self.owns(Sort::Table, parent)
             }
             Alteration::AddForeignKey(key, _) => self.refers(key),
-            Alteration::AddColumn { column, .. } => self.adds(column),
-            Alteration::AddIdentity(_, sequence) => self.names_sequence(sequence),
+            Alteration::AddColumn { column, .. } => {
+                self.adds(column);
+                column.sequence.iter().for_each(|_| self.creates_beside(table));
+            }
+            Alteration::AddIdentity(_, sequence) => {
+                self.names_sequence(sequence);
+                self.creates_beside(table);
+            }
+            Alteration::AddUnique(_)
+            | Alteration::AddPrimaryKey(_)
+            | Alteration::AddExclusion(_) => self.creates_beside(table),
             Alteration::SetType(_, ty, _) => self.uses(ty),
             Alteration::SetSchema(schema) => self.creates(&table.with_schema(schema)),
             Alteration::Rename(_) => self.creates(table),

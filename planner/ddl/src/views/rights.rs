@@ -14,6 +14,9 @@ impl Needs<'_> {
                 }
                 self.creates(&new.name);
                 self.joins(&new.storage.sharding);
+                for (place, (_, ty)) in new.query.columns.iter().enumerate() {
+                    self.copies_column(*ty, new.query.domains.get(place).copied().flatten());
+                }
             }
             ViewOp::Drop { names, .. } => self.drops(Sort::Table, names),
             ViewOp::Refresh { name, .. } => self.owns(Sort::Table, name),
