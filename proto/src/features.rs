@@ -109,6 +109,7 @@ features! {
     MissedFences = 33, "fences that leave out unavailable ranges";
     KeptPlacements = 34, "placements of storage that no table has";
     EarlyClears = 34, "freeing dropped storage at once";
+    BuiltInRights = 35, "privileges on built-in functions and languages";
 }
 
 /// The format of the first release.

@@ -322,7 +322,7 @@ impl Privileges {
         settings: &SessionSettings,
         op: &DdlOp,
         origin: Origin,
-        has_database_defaults: bool,
+        is_new_format: bool,
     ) -> Result<BoundDdl, SqlError> {
         let catalog = &self.catalog;
         let mut op = op.clone();
@@ -366,7 +366,7 @@ impl Privileges {
             DdlOp::Access(access) => {
                 let role = Some(self.role);
                 let skips_missing = self.is_open;
-                access.issued_by(Issuer { role, skips_missing, has_database_defaults });
+                access.issued_by(Issuer { role, skips_missing, is_new_format });
             }
             _ => {}
         }

@@ -56,6 +56,10 @@ impl Variables for Visible<'_> {
         self.program.is_resolved
     }
 
+    fn is_built_in(&self) -> bool {
+        self.program.is_built_in
+    }
+
     fn transition_tables(&self) -> &[TransitionTable] {
         &self.program.transition_tables
     }

@@ -27,6 +27,8 @@ pub(crate) struct Program {
     pub precedence: Precedence,
     /// Whether the queries are stored resolved.
     pub is_resolved: bool,
+    /// Whether the routine is built in.
+    pub is_built_in: bool,
     /// `FOUND`
     pub found: Option<VariableId>,
     /// `NEW`, which the other variables of a trigger function follow.
@@ -234,7 +236,7 @@ pub(crate) struct Handlers {
 impl Program {
     /// A program without code, and the scope in which its arguments are visible.
     pub fn of_arguments(def: &RoutineDef, are_outputs_visible: bool) -> (Self, Scope) {
-        let mut program = Self::default();
+        let mut program = Self { is_built_in: def.is_built_in(), ..Self::default() };
         let mut scope = program.add_name(None, def.name.local(), None);
         let mut number = 0;
         for (place, argument) in def.arguments.iter().enumerate() {

@@ -108,7 +108,8 @@ impl Maker {
             let all = || extensions::installed(&about).into_iter().map(place).collect();
             self.installed.get_or_init(all).get(row.extension()?).copied()
         };
-        let mut out = Relation { layout, rows: built_in::placed(&installed, layout, rows) };
+        let mut out =
+            Relation { layout, rows: built_in::placed(catalog, &installed, layout, rows) };
         self.fill.iter().for_each(|fill| fill(&about, &mut out));
         if let Some(place) = guarded_column(layout) {
             let oid_of =

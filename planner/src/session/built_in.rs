@@ -1,6 +1,10 @@
-//! Privileges on the kinds of objects that users cannot create or grant, such as tablespaces.
+//! Privileges on the kinds of objects that users cannot create, such as tablespaces.
 
 use quorate_catalog::ObjectId;
+use quorate_catalog::built_in::{PG_LANGUAGE, PG_PROC};
+use quorate_catalog::names::Names;
+use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::routines::syntax::routine_named;
 use quorate_functions::fixed::is_built_in;
 use quorate_functions::registry::REGISTRY;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -112,6 +116,25 @@ impl Kind {
         Ok(is_public
             .map_or(Datum::Null, |is_public| Datum::Bool(is_superuser || is_public && asks_plain)))
     }
+}
+
+/// The function or language that an argument of `has_…_privilege` names, if the database has
+/// changed its privileges.
+pub(super) fn with_grants(names: Names<'_>, function: &str, named: &Named<'_>) -> Option<BuiltIn> {
+    let catalog = names.catalog().filter(|catalog| !catalog.built_in_grants().is_empty())?;
+    let objects: Vec<BuiltIn> = match (function, named) {
+        ("has_function_privilege", Named::Oid(oid)) => vec![BuiltIn::function(PG_PROC.get(*oid)?)],
+        ("has_function_privilege", Named::Text(text)) => {
+            let rows = routine_named(text, names).ok()?.built_in_rows(catalog);
+            rows.into_iter().map(BuiltIn::function).collect()
+        }
+        ("has_language_privilege", Named::Oid(oid)) => {
+            vec![BuiltIn::language(PG_LANGUAGE.get(*oid)?)]
+        }
+        ("has_language_privilege", Named::Text(name)) => vec![BuiltIn::Language((*name).into())],
+        _ => return None,
+    };
+    objects.into_iter().find(|object| catalog.grants_on(object).is_some())
 }
 
 /// `pg_relation_is_publishable`

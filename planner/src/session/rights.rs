@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use quorate_catalog::databases::MAIN;
 use quorate_catalog::expressions::parts_of_name;
+use quorate_catalog::names::Names;
 use quorate_catalog::roles::privileges::may_use_schema;
-use quorate_catalog::roles::{DATABASE_OWNER, On, RIGHTS, Rights, Sort, denied, role_oid};
+use quorate_catalog::roles::{Access, DATABASE_OWNER, On, RIGHTS, Rights, Sort, denied, role_oid};
 use quorate_catalog::schemas::{PG_CATALOG, PG_CATALOG_OID, PUBLIC_OID, SYSTEM_SCHEMAS};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::{HAS_ROLE, ROW_SECURITY, USER_BY_ID};
@@ -122,37 +123,36 @@ impl Asked<'_> {
             (rights, _) => Ok(rights.unwrap_or_default()),
         }
     }
+}
 
-    /// Whether a role has one of the rights in a list.
-    fn has(
-        &self,
-        who: ObjectId,
-        on: Option<(On, Sort)>,
-        of_columns: Rights,
-        list: &str,
-    ) -> SqlResult<bool> {
-        let mut any = false;
-        for wanted in list.split(',') {
-            let wanted = wanted.trim().to_uppercase();
-            let (wanted, option) = match wanted.strip_suffix(" WITH GRANT OPTION") {
-                Some(wanted) => (wanted.to_owned(), true),
-                None => (wanted, false),
-            };
-            let name = if wanted == "TEMP" { "TEMPORARY" } else { wanted.as_str() };
-            let known = RIGHTS.iter().find(|(.., known)| *known == name);
-            let (right, ..) = known.ok_or_else(|| {
-                let message = format!("unrecognized privilege type: \"{wanted}\"");
-                SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-            })?;
-            let access = self.catalog.access();
-            any |= match on {
-                None => !option && Rights::SELECT.and(Rights::USAGE).has(*right),
-                Some((on, sort)) if option => access.options(who, on, sort).has(*right),
-                Some((on, sort)) => access.rights(who, on, sort).and(of_columns).has(*right),
-            };
-        }
-        Ok(any)
+/// Whether a role has one of the rights in a list.
+fn has(
+    access: &Access,
+    who: ObjectId,
+    on: Option<(On, Sort)>,
+    of_columns: Rights,
+    list: &str,
+) -> SqlResult<bool> {
+    let mut any = false;
+    for wanted in list.split(',') {
+        let wanted = wanted.trim().to_uppercase();
+        let (wanted, option) = match wanted.strip_suffix(" WITH GRANT OPTION") {
+            Some(wanted) => (wanted.to_owned(), true),
+            None => (wanted, false),
+        };
+        let name = if wanted == "TEMP" { "TEMPORARY" } else { wanted.as_str() };
+        let known = RIGHTS.iter().find(|(.., known)| *known == name);
+        let (right, ..) = known.ok_or_else(|| {
+            let message = format!("unrecognized privilege type: \"{wanted}\"");
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        })?;
+        any |= match on {
+            None => !option && Rights::SELECT.and(Rights::USAGE).has(*right),
+            Some((on, sort)) if option => access.options(who, on, sort).has(*right),
+            Some((on, sort)) => access.rights(who, on, sort).and(of_columns).has(*right),
+        };
     }
+    Ok(any)
 }
 
 fn missing(name: &str) -> SqlError {
@@ -260,11 +260,16 @@ pub(super) fn call(
             access.may_become(who, other)
         }));
     }
+    if let Some(object) = built_in::with_grants(Names::new(catalog, path), name, &what) {
+        let on = Some((On::Object(object.id()), object.sort()));
+        return has(&catalog.access_with(&object), who, on, Rights::default(), list)
+            .map(Datum::Bool);
+    }
     if name == "has_function_privilege"
         && let Some(def) = super::routines::find(catalog, path, args[args.len() - 2])
     {
         let on = Some((On::Object(def.id), Sort::Routine));
-        return asked.has(who, on, Rights::default(), list).map(Datum::Bool);
+        return has(access, who, on, Rights::default(), list).map(Datum::Bool);
     }
     if let Some(kind) = built_in::Kind::of(name) {
         return kind.has_privilege(access.is_superuser(who), &what, list);
@@ -276,7 +281,7 @@ pub(super) fn call(
         }
         _ => Rights::default(),
     };
-    asked.has(who, on, of_columns, list).map(Datum::Bool)
+    has(access, who, on, of_columns, list).map(Datum::Bool)
 }
 
 /// The name of the role with an oid.

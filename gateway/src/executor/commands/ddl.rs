@@ -6,7 +6,7 @@ use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::expressions::quoted;
 use quorate_planner::catalog::names::{Names, is_temporary};
 use quorate_planner::catalog::triggers::Timing;
-use quorate_planner::ddl::grants::{AccessOp, Objects};
+use quorate_planner::ddl::grants::AccessOp;
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::rights::check_creates;
 use quorate_planner::ddl::schemas::SchemaOp;
@@ -19,7 +19,6 @@ use quorate_planner::plan::BoundTrigger;
 use quorate_planner::rows::write::triggers::of_statement;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::session::link::{Overrides, nested};
-use quorate_proto::Feature;
 use quorate_replication::slots::Claim;
 use quorate_services::jobs;
 use quorate_services::schema::in_block::Block;
@@ -83,9 +82,12 @@ impl Executor {
     async fn run_parts(&mut self, op: &DdlOp, origin: Origin) -> Result<Outcome, SqlError> {
         let for_older_nodes = self.index_for_older_nodes(op).await?;
         let op = for_older_nodes.as_deref().unwrap_or(op);
-        let is_new_format =
-            matches!(op, DdlOp::Access(AccessOp::Grant { on: Objects::Later { .. }, .. }))
-                && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;
+        let is_new_format = match op {
+            DdlOp::Access(AccessOp::Grant { on, .. }) if let Some(feature) = on.feature() => {
+                self.gateway.cluster.has(feature).await?
+            }
+            _ => false,
+        };
         let notice = password::notice(op);
         let bound = self.privileges().issued(&self.settings, op, origin, is_new_format)?;
         self.txn.check_database()?;

@@ -8,7 +8,7 @@ use quorate_planner::ddl::roles::RoleOp;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::names::QualifiedName;
-use quorate_planner::parse::parse;
+use quorate_planner::parse::{StatementKind, parse};
 use quorate_planner::syntax::print::{literal, quoted};
 
 use crate::executor::Executor;
@@ -48,7 +48,11 @@ impl Executor {
         // The statement is not retried after a conflict.
         self.txn.running()?.txn.lock_before_writing();
         let block = format!("DO {}", literal(&format!("BEGIN {} END", calls.concat())));
-        let statement = parse(&block)?.swap_remove(0);
+        let mut statement = parse(&block)?.swap_remove(0);
+        // Only a user's `DO` needs the privilege on the language.
+        if let StatementKind::Do(_, tag) = &mut statement.kind {
+            *tag = "";
+        }
         let plan = Box::pin(self.plan_to_run(&statement)).await?;
         Box::pin(self.execute(&statement, &plan, Params::new(), false)).await.map(drop)
     }

@@ -124,7 +124,10 @@ impl Binder<'_> {
         }
         let (fold, args) = match folding {
             Some((fold, args)) if call.within_group.is_empty() => (Some(fold), args),
-            _ => (None, super::calls::fixed(name, written)?),
+            _ => {
+                self.require_function(name, &written);
+                (None, super::calls::fixed(name, written)?)
+            }
         };
         if self.level().windows.len() > windows {
             return error(

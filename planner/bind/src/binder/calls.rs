@@ -641,6 +641,7 @@ impl Binder<'_> {
             E::Extract { field, expr, syntax: _ } => {
                 let field = unknown(&field.to_string().trim_matches('\'').to_lowercase());
                 let args = vec![field, self.expr(expr)?];
+                self.require_implied("extract", &args, None);
                 return self.call("extract", args);
             }
             E::IsNormalized { expr, form, negated } => {
@@ -699,6 +700,7 @@ impl Binder<'_> {
             }
         };
         let args = self.exprs(args)?;
+        self.require_implied(name, &args, None);
         self.call(name, args)
     }
 }

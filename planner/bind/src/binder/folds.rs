@@ -121,6 +121,7 @@ impl Binder<'_> {
         let id = match function {
             SupportFunction::Routine(id) => *id,
             SupportFunction::BuiltIn(name) => {
+                self.require_implied(name, &args, Some(aggregate.id));
                 let value = self.named_call(name, args)?;
                 let is_strict = operator_of_function(name).is_some() || is_strict(&value);
                 return Ok((value, is_strict));

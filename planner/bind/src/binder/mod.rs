@@ -11,6 +11,7 @@
 
 mod access;
 mod aggregates;
+mod built_in_rights;
 mod calls;
 mod casts;
 mod collations;

@@ -49,14 +49,15 @@ impl Contest<'_> {
         let access = self.catalog.access();
         // A superuser may supply a function of PostgreSQL that Quorate lacks.
         let is_trusted = access.is_superuser(access.owner(On::Object(self.routine.def.id)));
-        let rivals = PG_PROC
-            .named(self.name)
-            .filter_map(|row| Some((self.fit(&self.parameters_of(row)?), self.comes_first(row)?)));
+        let fit_of = |parameters: &[u32]| fit(self.catalog, self.written, parameters);
+        let rivals = PG_PROC.named(self.name).filter_map(|row| {
+            Some((fit_of(&parameters_of(row, self.written)?), self.comes_first(row)?))
+        });
         let Some(best) = rivals.max() else {
             return self.is_added_function() || !is_trusted && self.is_of_lacking_type();
         };
         let parameters = self.parameters_of_routine();
-        let is_better = best > (self.fit(&parameters), false) && !self.names_domains(&parameters);
+        let is_better = best > (fit_of(&parameters), false) && !self.names_domains(&parameters);
         is_better && (!is_trusted || self.is_implemented())
     }
 
@@ -87,26 +88,6 @@ impl Contest<'_> {
         }
     }
 
-    /// The type that a function takes for each written argument; `None` if it cannot take them.
-    fn parameters_of(&self, row: Row) -> Option<Vec<u32>> {
-        let Arguments { positional, named, is_variadic } = self.written;
-        let mut declared = row.oids("proargtypes");
-        let required = declared.len().saturating_sub(row.number("pronargdefaults"));
-        let element: u32 = row.number("provariadic");
-        if element != 0 && !is_variadic && named.is_empty() && positional.len() >= declared.len() {
-            declared.pop();
-            declared.resize(positional.len(), element);
-        }
-        let mut places = Vec::from_iter(0..positional.len());
-        for (name, _) in named {
-            places.push(row.list("proargnames").position(|known| known == name)?);
-        }
-        let types = places.iter().map(|place| declared.get(*place).copied());
-        let types: Vec<u32> = types.collect::<Option<_>>()?;
-        let takes_all = self.written.values().zip(&types).all(|(value, to)| takes(*to, value.ty));
-        (takes_all && (0..required).all(|place| places.contains(&place))).then_some(types)
-    }
-
     /// The declared type for each written argument. A polymorphic one matches no argument exactly.
     fn parameters_of_routine(&self) -> Vec<u32> {
         let Candidate { def, places, wanted, .. } = self.routine;
@@ -123,29 +104,6 @@ impl Contest<'_> {
         let given = self.written.values().zip(self.domains);
         let given = given.map(|(value, domain)| domain.map_or(value.ty.oid(), |id| id.oid()));
         self.domains.iter().any(Option::is_some) && given.eq(parameters.iter().copied())
-    }
-
-    fn fit(&self, parameters: &[u32]) -> Fit {
-        // A domain has the category of its base type, and is never preferred.
-        let category = |oid: u32| {
-            let domain = ObjectId::of_oid(oid).and_then(|id| self.catalog.type_by_id(id));
-            let base = domain.map_or(oid, |def| def.ty().oid());
-            PG_TYPE.get(base).map(|row| row.text("typcategory"))
-        };
-        let mut fit = Fit::default();
-        for (value, to) in self.written.values().zip(parameters.iter().copied()) {
-            let is_preferred = PG_TYPE.get(to).is_some_and(|row| row.is("typispreferred"));
-            let from = value.ty.oid();
-            if value.ty == PgType::Unknown {
-                fit.untyped_as_strings += usize::from(category(to) == Some("S"));
-                fit.untyped_as_preferred += usize::from(is_preferred);
-            } else {
-                fit.exact += usize::from(from == to);
-                fit.exact_or_preferred +=
-                    usize::from(from == to || is_preferred && category(to) == category(from));
-            }
-        }
-        fit
     }
 
     /// The types that the function of the registry takes for the arguments.
@@ -176,6 +134,57 @@ impl Contest<'_> {
             && self.written.named.is_empty()
             && self.registered().is_some_and(|to| is_exact(&to) || !is_exact(&self.routine.wanted))
     }
+}
+
+/// The built-in functions that a call may mean: those that fit it best, or all of its name if none
+/// declares parameters for it.
+pub(super) fn meant_rows(catalog: &CatalogSnapshot, name: &str, written: &Arguments) -> Vec<Row> {
+    let fit_of = |row: Row| Some(fit(catalog, written, &parameters_of(row, written)?));
+    let best = PG_PROC.named(name).map(fit_of).max().flatten();
+    PG_PROC.named(name).filter(|row| fit_of(*row) == best).collect()
+}
+
+/// The type that a function takes for each written argument; `None` if it cannot take them.
+fn parameters_of(row: Row, written: &Arguments) -> Option<Vec<u32>> {
+    let Arguments { positional, named, is_variadic } = written;
+    let mut declared = row.oids("proargtypes");
+    let required = declared.len().saturating_sub(row.number("pronargdefaults"));
+    let element: u32 = row.number("provariadic");
+    if element != 0 && !is_variadic && named.is_empty() && positional.len() >= declared.len() {
+        declared.pop();
+        declared.resize(positional.len(), element);
+    }
+    let mut places = Vec::from_iter(0..positional.len());
+    for (name, _) in named {
+        places.push(row.list("proargnames").position(|known| known == name)?);
+    }
+    let types = places.iter().map(|place| declared.get(*place).copied());
+    let types: Vec<u32> = types.collect::<Option<_>>()?;
+    let takes_all = written.values().zip(&types).all(|(value, to)| takes(*to, value.ty));
+    (takes_all && (0..required).all(|place| places.contains(&place))).then_some(types)
+}
+
+fn fit(catalog: &CatalogSnapshot, written: &Arguments, parameters: &[u32]) -> Fit {
+    // A domain has the category of its base type, and is never preferred.
+    let category = |oid: u32| {
+        let domain = ObjectId::of_oid(oid).and_then(|id| catalog.type_by_id(id));
+        let base = domain.map_or(oid, |def| def.ty().oid());
+        PG_TYPE.get(base).map(|row| row.text("typcategory"))
+    };
+    let mut fit = Fit::default();
+    for (value, to) in written.values().zip(parameters.iter().copied()) {
+        let is_preferred = PG_TYPE.get(to).is_some_and(|row| row.is("typispreferred"));
+        let from = value.ty.oid();
+        if value.ty == PgType::Unknown {
+            fit.untyped_as_strings += usize::from(category(to) == Some("S"));
+            fit.untyped_as_preferred += usize::from(is_preferred);
+        } else {
+            fit.exact += usize::from(from == to);
+            fit.exact_or_preferred +=
+                usize::from(from == to || is_preferred && category(to) == category(from));
+        }
+    }
+    fit
 }
 
 /// Whether a parameter of the type with this oid takes a value without a cast.

@@ -89,13 +89,14 @@ impl Binder<'_> {
         Ok(Some(found))
     }
 
-    /// The built-in function in PL/pgSQL that a call means.
+    /// Notes the call of a built-in function, and returns that if it is written in PL/pgSQL.
     fn built_in_routine(
-        &self,
+        &mut self,
         name: &ast::ObjectName,
         written: &Arguments,
     ) -> SqlResult<Option<Candidate>> {
         let name = self.function_name(name)?;
+        self.require_function(&name, written);
         chosen(&Vec::from_iter(built_in::named(&name)), (&name, written), self.context.catalog)
     }
 
@@ -182,7 +183,11 @@ impl Binder<'_> {
     }
 
     /// Binds a `DO` block.
-    pub fn block(self, body: &str, tag: &'static str) -> SqlResult<Bound> {
+    pub fn block(mut self, body: &str, tag: &'static str) -> SqlResult<Bound> {
+        // Other commands run as a block that no user has written.
+        if tag == "DO" {
+            self.require_plpgsql();
+        }
         let call =
             RoutineCall::new(Arc::new(RoutineDef::anonymous(body)), Arc::default(), PgType::Void)?;
         self.procedure(call, Vec::new(), Procedure { tag, outputs: Vec::new() })

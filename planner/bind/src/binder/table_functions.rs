@@ -53,6 +53,7 @@ impl Binder<'_> {
     ) -> SqlResult<(Rel, Item)> {
         let (written, name) = (name, self.function_name(name)?);
         if !is_numbered && let Some((rel, item)) = self.system_function(&name, args)? {
+            self.require_implied(&name, &[], None);
             return Ok((rel, Item { name: Some(name), schema: None, ..item }.aliased(alias)?));
         }
         let mut defined = Vec::new();

@@ -34,6 +34,11 @@ pub trait Variables {
         false
     }
 
+    /// Whether the body is that of a built-in routine.
+    fn is_built_in(&self) -> bool {
+        false
+    }
+
     /// The relations that only this body can read.
     fn transition_tables(&self) -> &[crate::tree::TransitionTable] {
         &[]

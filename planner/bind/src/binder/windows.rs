@@ -246,7 +246,10 @@ impl Binder<'_> {
                 let ty = fold.result.ty;
                 (Some(fold), (WindowFunction::Aggregate(crate::tree::Fold::NAME), args, ty))
             }
-            None => (None, self.window_function(name, super::calls::fixed(name, written)?, call)?),
+            None => {
+                self.require_function(name, &written);
+                (None, self.window_function(name, super::calls::fixed(name, written)?, call)?)
+            }
         };
         if !place.has_windows {
             return windowing(format!("window functions are not allowed in {}", place.name));

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use quorate_catalog::ObjectId;
 use quorate_catalog::names::Names;
+use quorate_catalog::roles::built_in::BuiltIn;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::views::Reads;
@@ -76,7 +77,8 @@ impl Resolver<'_> {
         let resolved =
             writes::with_qualified_names((sql, &statement), &notes, names, self.target());
         let compared = |needs: Vec<Need>| -> HashSet<_> {
-            needs.into_iter().map(|need| Need { is_stored: true, ..need }).collect()
+            let defined = needs.into_iter().filter(|need| BuiltIn::of_id(need.relation).is_none());
+            defined.map(|need| Need { is_stored: true, ..need }).collect()
         };
         let wanted = compared(needs);
         let has_same_needs = |sql: &String| {

@@ -176,7 +176,7 @@ impl Copier<'_> {
     }
 
     /// Copies the owner and the privileges of an object, unless the target has its own. A database
-    /// also gains the settings, default privileges, extensions and listed objects that it lacks.
+    /// also gains each entry of its lists that it lacks, such as settings and extensions.
     fn access(&mut self, def: &AccessDef) {
         let mut copy = def.clone();
         if !self.renumbering.apply(&mut copy) {
@@ -194,6 +194,7 @@ impl Copier<'_> {
         copy.defaults.retain(|new| !known.defaults.iter().any(|old| old.is_for_same(new)));
         copy.extensions.retain(|new| known.extensions.iter().all(|old| old.name != new.name));
         copy.listed.retain(|new| !known.listed.iter().any(|old| old.is(new.kind(), &new.name)));
+        copy.built_in.retain(|new| known.built_in.iter().all(|old| old.object != new.object));
         let mut merged = known.clone();
         let is_new = self.new.schemas.iter().any(|public| On::Database(public.id) == copy.on);
         let is_first = copy.on == On::Database(ObjectId(0));
@@ -205,6 +206,7 @@ impl Copier<'_> {
         merged.settings.extend(copy.settings);
         merged.defaults.extend(copy.defaults);
         merged.extensions.extend(copy.extensions);
+        merged.built_in.extend(copy.built_in);
         for mut def in copy.listed {
             while merged.listed.iter().any(|old| old.oid == def.oid) {
                 def.oid += 1;

@@ -173,6 +173,7 @@ impl Needs<'_> {
             defaults,
             extensions,
             listed,
+            built_in,
             comment: _,
         } = access;
         let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
@@ -194,6 +195,7 @@ impl Needs<'_> {
                 Listed::Publication(_) => Feature::Replication,
             });
         }
+        self.add_if(!built_in.is_empty(), Feature::BuiltInRights);
         // An older release may drop the record, which leaves the extension in `public`.
         for ExtensionDef { name: _, home, owner: _, comment: _ } in extensions {
             self.add_if(matches!(home, Home::Schema(_)), Feature::CatalogTypes);

@@ -14,6 +14,7 @@ use crate::indexes::IndexDef;
 use crate::listed::{Listed, ListedDef};
 use crate::partitions::key_sql;
 use crate::policies::PolicyDef;
+use crate::roles::built_in::BuiltInGrants;
 use crate::roles::{AccessDef, DefaultPrivileges, Grant, On, RoleDef, Scope};
 use crate::routines::aggregates::{AggregateDef, SupportFunction};
 use crate::routines::{RoutineDef, RoutineType};
@@ -311,6 +312,7 @@ impl Referrer for AccessDef {
             defaults,
             extensions,
             listed,
+            built_in,
             comment: _,
         } = self;
         let (On::Object(id) | On::Database(id) | On::Public(id)) = on;
@@ -318,6 +320,9 @@ impl Referrer for AccessDef {
         visit(Part::Owner, Target::Role(owner));
         for list in of_object.iter_mut().chain(columns.iter_mut().map(|(_, list)| list)) {
             grants(list, Part::Grant, visit);
+        }
+        for BuiltInGrants { object: _, grants: list } in built_in {
+            grants(list, Part::BuiltInGrant, visit);
         }
         settings.retain_mut(|setting| {
             setting.role.iter_mut().all(|role| visit(Part::Membership, Target::Role(role)))

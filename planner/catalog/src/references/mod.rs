@@ -59,6 +59,8 @@ pub enum Part {
     Owner,
     /// A privilege, by its grantee.
     Grant,
+    /// A privilege on a built-in object, by its grantee.
+    BuiltInGrant,
     /// The role that has granted a privilege.
     Grantor,
     /// A membership of a role, a setting for it, or its ownership of an extension.

@@ -3,6 +3,7 @@
 //! The first role is a built-in superuser, and has a row only once it has been changed. An object
 //! without a row belongs to that role and has PostgreSQL's default privileges.
 
+pub mod built_in;
 pub mod defaults;
 pub mod grants;
 pub mod hba;
@@ -16,6 +17,7 @@ use quorate_types::error::{SqlError, SqlState};
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
+use self::built_in::BuiltInGrants;
 use self::predefined::ROLES;
 use crate::extensions::record::ExtensionDef;
 use crate::ids::{ColumnId, ObjectId};
@@ -222,6 +224,9 @@ pub struct AccessDef {
     /// For a database: its text search objects and event triggers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listed: Vec<ListedDef>,
+    /// For a database: the built-in functions and languages whose privileges it has changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub built_in: Vec<BuiltInGrants>,
     /// The comment on a sequence, a type, a collation or a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -436,6 +441,7 @@ impl Access {
             defaults: Vec::new(),
             extensions: Vec::new(),
             listed: Vec::new(),
+            built_in: Vec::new(),
             comment: None,
         };
         self.of(on).map_or_else(new, |def| AccessDef::clone(def))

@@ -4,6 +4,7 @@
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
+use super::built_in::BuiltIn;
 use super::{On, Rights, Sort, denied};
 use crate::ids::{ColumnId, ObjectId};
 use crate::names::is_temporary;
@@ -77,6 +78,9 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
             return Err(denied("table", name));
         }
         let Some((sort, word, name)) = relation(catalog, need.relation) else {
+            if let Some(object) = BuiltIn::of_id(need.relation) {
+                catalog.check_built_in(who, &object)?;
+            }
             if need.rights == Rights::USAGE {
                 check_schema_of_id(catalog, who, need.relation)?;
             }

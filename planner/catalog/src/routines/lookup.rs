@@ -12,7 +12,7 @@ use quorate_types::{PgType, Simple};
 use sqlparser::ast::{ArrayElemTypeDef, DataType};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
-use crate::built_in::PG_TYPE;
+use crate::built_in::{PG_PROC, PG_TYPE, Row};
 use crate::ids::{ColumnId, ObjectId};
 use crate::names::Names;
 use crate::names::objects::Objects;
@@ -261,6 +261,35 @@ impl RoutineName {
         }
     }
 
+    /// The built-in functions that the name means: one, or all overloads if it has no arguments.
+    pub fn built_in_rows(&self, catalog: &CatalogSnapshot) -> Vec<Row> {
+        let Some((name, qualifiers)) = self.written.split_last() else { return Vec::new() };
+        // A user's routine yields only to a function of `pg_catalog` that Quorate has.
+        let is_taken = self.find(catalog).is_ok();
+        let is_meant = |row: &Row| {
+            let is_in_schema = qualifiers.last().is_none_or(|schema| {
+                schema == catalog.schema_of(*row) || catalog.qualifies(schema, row.extension())
+            });
+            is_in_schema && (!is_taken || row.extension().is_none() && self.is_implemented())
+        };
+        let oid = |argument: &Argument<WrittenType>| {
+            argument.ty.resolve(catalog).map_or(0, |ty| ty.oid(catalog))
+        };
+        let inputs = self.arguments.as_ref().map(|arguments| {
+            Vec::from_iter(arguments.iter().filter(|argument| argument.mode.is_input()).map(oid))
+        });
+        let has_inputs =
+            |row: &Row| inputs.as_ref().is_none_or(|inputs| row.oids("proargtypes") == *inputs);
+        PG_PROC.named(name).filter(is_meant).filter(has_inputs).collect()
+    }
+
+    /// Whether Quorate has a scalar or set-returning function with the last part of the name.
+    pub fn is_implemented(&self) -> bool {
+        self.written.last().is_some_and(|name| {
+            !REGISTRY.named(name).is_empty() || super::built_in::named(name).next().is_some()
+        })
+    }
+
     /// The routine.
     ///
     /// # Errors
@@ -312,7 +341,7 @@ impl RoutineName {
         }
     }
 
-    /// The routine; `None` for a built-in function, whose owner, privileges and comment are fixed.
+    /// The routine; `None` for a built-in function, whose owner and comment are fixed.
     ///
     /// # Errors
     /// As [`Self::find`].

@@ -379,7 +379,7 @@ impl RowChange {
             _ => return None,
         };
         let grants = Some(Vec::new());
-        let (columns, settings, defaults, extensions, listed, comment, was_given) =
+        let (columns, settings, defaults, extensions, listed, built_in, comment, was_given) =
             Default::default();
         let owner = FIRST;
         let def = AccessDef {
@@ -392,6 +392,7 @@ impl RowChange {
             defaults,
             extensions,
             listed,
+            built_in,
             comment,
         };
         Some(Self::Rights(on, Some(def)))

@@ -33,6 +33,8 @@ pub(super) enum Lookup {
     AnyRoutine,
     /// The objects that the database lists.
     Listed,
+    /// The privileges of the database on built-in objects.
+    BuiltInGrants,
 }
 
 thread_local! {

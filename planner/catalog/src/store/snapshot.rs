@@ -20,6 +20,7 @@ use crate::databases::DatabaseName;
 use crate::ids::{IndexId, ObjectId};
 use crate::indexes::{IndexDef, IndexState};
 use crate::listed::ListedDef;
+use crate::roles::built_in::BuiltInGrants;
 use crate::roles::{Access, On};
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
@@ -263,6 +264,7 @@ impl CatalogSnapshot {
             Lookup::Linked(link) => self.linked(*link).eq(other.linked(*link)),
             Lookup::AnyRoutine => self.has_routines() == other.has_routines(),
             Lookup::Listed => self.listed() == other.listed(),
+            Lookup::BuiltInGrants => self.built_in_grants() == other.built_in_grants(),
         }
     }
 
@@ -270,6 +272,12 @@ impl CatalogSnapshot {
     pub fn listed(&self) -> &[ListedDef] {
         note(|| Lookup::Listed);
         self.access.of(self.database()).map_or(&[], |def| &def.listed)
+    }
+
+    /// The built-in objects whose privileges the database has changed.
+    pub fn built_in_grants(&self) -> &[BuiltInGrants] {
+        note(|| Lookup::BuiltInGrants);
+        self.access.of(self.database()).map_or(&[], |def| &def.built_in)
     }
 
     pub(crate) fn schema_id(&self, name: &str) -> Option<ObjectId> {

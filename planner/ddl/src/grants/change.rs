@@ -1,10 +1,10 @@
 //! Changes the privileges and the owners of objects.
 
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::roles::built_in::BuiltInGrants;
 use quorate_catalog::roles::grants::{add_grant, take_grant};
 use quorate_catalog::roles::{Access, AccessDef, FIRST, Grant, On, RIGHTS, Rights, Sort, denied};
 use quorate_catalog::routines::built_in::LARGE_OBJECTS;
-use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -12,8 +12,7 @@ use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::defaults::Alteration;
 use super::owned::drop_owned;
-use super::{AccessOp, Issuer, Objects, defaults};
-use crate::routines::change::built_in_notice;
+use super::{AccessOp, Issuer, Objects, built_in, defaults};
 
 impl AccessOp {
     pub(crate) fn apply(
@@ -87,18 +86,12 @@ impl AccessOp {
         to: &[Option<ObjectId>],
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
-        let Self::Grant { what, on, revoke, cascade, option, issuer, .. } = self else {
-            return Ok(());
-        };
+        let Self::Grant { what, on, revoke, option, issuer, .. } = self else { return Ok(()) };
         let by = issuer.role.unwrap_or(FIRST);
-        let how = |by: ObjectId, to: &Option<ObjectId>, rights| {
-            let options = if *option { rights } else { Rights::default() };
-            Grant { to: *to, by, rights, options }
-        };
         if let Objects::Later { sort, makers, schemas } = on {
             let grants = what.iter().flat_map(|named| {
                 let rights = named.rights.unwrap_or(sort.all());
-                to.iter().map(move |to| how(by, to, rights))
+                to.iter().map(move |to| new_grant(by, *to, rights, *option))
             });
             let grants: Vec<Grant> = grants.collect();
             let makers = match &makers[..] {
@@ -110,57 +103,100 @@ impl AccessOp {
             };
             let sort = *sort;
             let revokes = *revoke;
-            let is_new_format = issuer.has_database_defaults;
+            let is_new_format = issuer.is_new_format;
             let alteration = Alteration { sort, makers, grants, revokes };
             return alteration.apply(catalog, schemas, is_new_format, change);
         }
-        for (on, sort, name) in objects_of(catalog, on, *revoke, change)? {
+        for (on, sort, name) in objects_of(catalog, on)? {
             let mut def = catalog.access_or_new(on, sort);
             let keeps_default = catalog.access().of(on).is_none_or(|known| known.grants.is_none())
                 && what.iter().all(|named| !named.columns.is_empty());
-            for named in what {
-                let rights = named.rights.unwrap_or(sort.all());
-                check_applicable(rights, sort)?;
-                let by = grantor(catalog.access(), &def, by, rights);
-                let options = catalog.access().options(by, on, sort);
-                let granted = Rights(rights.0 & options.0);
-                let columns = columns_named(catalog, on, &named.columns)?;
-                let access = catalog.access();
-                let holds_column = |column: &ColumnId| match on {
-                    On::Object(table) => access.column_rights(by, table, *column).any(),
-                    _ => false,
-                };
-                let holds_any =
-                    access.rights(by, on, sort).any() || columns.iter().any(holds_column);
-                if !options.any() && !holds_any {
-                    return Err(denied(sort.word(), &name));
-                } else if !granted.any() || named.rights.is_some() && granted != rights {
-                    let what = if granted.any() { "not all" } else { "no" };
-                    let done = if *revoke { "could be revoked" } else { "were granted" };
-                    let message = format!("{what} privileges {done} for \"{name}\"");
-                    change.notices.push(SqlError::new(SqlState::WARNING, message));
-                }
-                let rights = granted;
-                for to in to.iter().filter(|_| rights.any()) {
-                    let grant = how(by, to, rights);
-                    match revoke {
-                        true => revoke_from(&mut def, &columns, &grant, *cascade)?,
-                        false => grant_to(&mut def, &columns, &grant),
-                    }
-                }
-            }
+            let target = Target { access: catalog.access(), sort, word: sort.word(), name: &name };
+            self.change_grants(catalog, target, to, &mut def, change)?;
             def.grants.take_if(|_| keeps_default);
             change.writes.push(codec::put_access(&def)?);
+        }
+        let mut row = catalog.access().row_of(catalog.database());
+        for object in built_in::objects_of(catalog, on, *revoke, *issuer, change)? {
+            let access = &catalog.access_with(&object);
+            let mut def = access.row_of(On::Object(object.id()));
+            let target =
+                Target { access, sort: object.sort(), word: object.word(), name: object.name() };
+            self.change_grants(catalog, target, to, &mut def, change)?;
+            row.built_in.retain(|entry| entry.object != object);
+            if let Some(grants) = def.grants.filter(|grants| *grants != object.first_grants()) {
+                row.built_in.push(BuiltInGrants { object, grants });
+            }
+        }
+        if row.built_in != catalog.built_in_grants() {
+            change.writes.push(codec::put_access(&row)?);
+        }
+        Ok(())
+    }
+
+    /// Grants or revokes the statement's privileges on one object.
+    fn change_grants(
+        &self,
+        catalog: &CatalogSnapshot,
+        Target { access, sort, word, name }: Target<'_>,
+        to: &[Option<ObjectId>],
+        def: &mut AccessDef,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let Self::Grant { what, revoke, cascade, option, issuer, .. } = self else { return Ok(()) };
+        let on = def.on;
+        for named in what {
+            let rights = named.rights.unwrap_or(sort.all());
+            check_applicable(rights, sort, word)?;
+            let by = grantor(access, def, issuer.role.unwrap_or(FIRST), rights);
+            let options = access.options(by, on, sort);
+            let granted = Rights(rights.0 & options.0);
+            let columns = columns_named(catalog, on, &named.columns)?;
+            let holds_column = |column: &ColumnId| match on {
+                On::Object(table) => access.column_rights(by, table, *column).any(),
+                _ => false,
+            };
+            let holds_any = access.rights(by, on, sort).any() || columns.iter().any(holds_column);
+            if !options.any() && !holds_any {
+                return Err(denied(word, name));
+            } else if !granted.any() || named.rights.is_some() && granted != rights {
+                let what = if granted.any() { "not all" } else { "no" };
+                let done = if *revoke { "could be revoked" } else { "were granted" };
+                let message = format!("{what} privileges {done} for \"{name}\"");
+                change.notices.push(SqlError::new(SqlState::WARNING, message));
+            }
+            for to in to.iter().filter(|_| granted.any()) {
+                let grant = new_grant(by, *to, granted, *option);
+                match revoke {
+                    true => revoke_from(def, &columns, &grant, *cascade)?,
+                    false => grant_to(def, &columns, &grant),
+                }
+            }
         }
         Ok(())
     }
 }
 
+/// An object whose privileges a statement changes.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    /// The roles, and the object's privileges before the statement.
+    access: &'a Access,
+    sort: Sort,
+    /// The object's kind in messages.
+    word: &'a str,
+    name: &'a str,
+}
+
+fn new_grant(by: ObjectId, to: Option<ObjectId>, rights: Rights, has_option: bool) -> Grant {
+    Grant { to, by, rights, options: if has_option { rights } else { Rights::default() } }
+}
+
 /// Refuses a privilege that objects of a sort do not have.
-fn check_applicable(rights: Rights, sort: Sort) -> SqlResult<()> {
+fn check_applicable(rights: Rights, sort: Sort, word: &str) -> SqlResult<()> {
     match RIGHTS.iter().find(|(right, ..)| rights.has(*right) && !sort.all().has(*right)) {
         Some((.., right)) => {
-            let message = format!("invalid privilege type {right} for {}", sort.word());
+            let message = format!("invalid privilege type {right} for {word}");
             Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
         }
         None => Ok(()),
@@ -181,13 +217,6 @@ fn check_grantor(access: &Access, name: &str, issuer: Issuer) -> SqlResult<()> {
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"))
         }
     }
-}
-
-/// The warning for a `REVOKE` on a built-in function.
-fn not_revoked(name: &RoutineName) -> SqlError {
-    let name = name.written.join(".");
-    let message = format!("nothing was revoked: function {name} is built in, and its rights stay");
-    SqlError::new(SqlState::WARNING, message)
 }
 
 fn skipped(missing: &SqlError, change: &mut CatalogChange) {
@@ -284,12 +313,7 @@ fn given(mut def: AccessDef, owner: ObjectId) -> AccessDef {
     def
 }
 
-fn objects_of(
-    catalog: &CatalogSnapshot,
-    on: &Objects,
-    revokes: bool,
-    change: &mut CatalogChange,
-) -> SqlResult<Vec<(On, Sort, String)>> {
+fn objects_of(catalog: &CatalogSnapshot, on: &Objects) -> SqlResult<Vec<(On, Sort, String)>> {
     let shown = |sort, name: &QualifiedName| match sort {
         Sort::Schema | Sort::Database => name.to_string(),
         _ => name.sql(),
@@ -330,12 +354,9 @@ fn objects_of(
         }
         Objects::Routines(names) => {
             let mut all = Vec::new();
-            for name in names {
-                match name.find_defined(catalog)? {
-                    Some(def) => all.push((On::Object(def.id), Sort::Routine, def.name.sql())),
-                    None if revokes => change.notices.push(not_revoked(name)),
-                    None => change.notices.push(built_in_notice(name)),
-                }
+            for name in names.iter().filter(|name| name.built_in_rows(catalog).is_empty()) {
+                let found = name.find_defined(catalog)?;
+                all.extend(found.map(|def| (On::Object(def.id), Sort::Routine, def.name.sql())));
             }
             Ok(all)
         }
@@ -347,7 +368,7 @@ fn objects_of(
             });
             Ok(all.map(|def| (On::Object(def.id), Sort::Routine, def.name.sql())).collect())
         }
-        Objects::Later { .. } => Ok(Vec::new()),
+        Objects::Languages(_) | Objects::Later { .. } => Ok(Vec::new()),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Privileges and owners: `GRANT`, `REVOKE`, `OWNER TO`, `REASSIGN OWNED` and `DROP OWNED`.
 
+mod built_in;
 pub mod change;
 pub(crate) mod defaults;
 mod owned;
@@ -10,6 +11,7 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::roles::{Rights, Sort};
 use quorate_catalog::routines::RoutineKind;
 use quorate_catalog::routines::lookup::RoutineName;
+use quorate_proto::Feature;
 use quorate_types::names::QualifiedName;
 
 use crate::names::Name;
@@ -22,8 +24,8 @@ pub struct Issuer {
     /// Whether roles that do not exist are skipped. An open cluster does so, because dumps of other
     /// clusters name their own roles.
     pub skips_missing: bool,
-    /// Whether the cluster's format keeps default privileges with their database.
-    pub has_database_defaults: bool,
+    /// Whether the cluster's format has the [feature](Objects::feature) of the statement.
+    pub is_new_format: bool,
 }
 
 /// Rights as a statement has them.
@@ -46,6 +48,8 @@ pub enum Objects {
     Routines(Vec<RoutineName>),
     /// `ALL FUNCTIONS IN SCHEMA`; without a kind, `ALL ROUTINES`.
     RoutinesIn(Option<RoutineKind>, Vec<String>),
+    /// Languages.
+    Languages(Vec<String>),
     /// `ALTER DEFAULT PRIVILEGES`: objects that roles (by default the issuer) create later.
     Later {
         /// The kind of object.
@@ -55,6 +59,19 @@ pub enum Objects {
         /// `IN SCHEMA`
         schemas: Vec<String>,
     },
+}
+
+impl Objects {
+    /// The feature without which a grant on these objects works in an older way.
+    pub fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::Later { .. } => Some(Feature::DatabaseDefaults),
+            Self::Routines(_) | Self::RoutinesIn(..) | Self::Languages(_) => {
+                Some(Feature::BuiltInRights)
+            }
+            Self::Named(..) | Self::AllIn(..) => None,
+        }
+    }
 }
 
 /// A change of rights.

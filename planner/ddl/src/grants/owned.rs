@@ -201,6 +201,10 @@ impl Removal<'_> {
             }
             left.columns.retain(|(_, grants)| !grants.is_empty());
             if def.on == database {
+                left.built_in.retain_mut(|entry| {
+                    self.take_grants(&mut entry.grants, FIRST);
+                    entry.grants != entry.object.first_grants()
+                });
                 left.defaults.retain(|entry| !self.roles.contains(&entry.maker));
                 for entry in left.defaults.clone() {
                     let key = (entry.maker, entry.scope, entry.sort);

@@ -34,17 +34,10 @@ pub fn grant(revoke: bool, r: &mut Reader<'_>) -> SqlResult<Parsed> {
             return members(revoke, admin, r);
         }
     };
-    let is_language = is_word(r.peek(), "language");
     let Some(on) = objects(r)? else {
         r.rest();
-        let (state, message) = match revoke && is_language {
-            true => (SqlState::WARNING, "nothing was revoked: every role can use the languages"),
-            false => (
-                SqlState::SUCCESSFUL_COMPLETION,
-                "there are no such objects that rights could be on",
-            ),
-        };
-        let notice = SqlError::new(state, message);
+        let message = "there are no such objects that rights could be on";
+        let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
         let tag = if revoke { "REVOKE" } else { "GRANT" };
         return Ok(Parsed::Skipped(tag, Some(notice)));
     };
@@ -139,7 +132,7 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
         if !r.take_all(&["in", "schema"]) {
             return Err(r.error());
         }
-        let schemas = schema_names(r)?;
+        let schemas = plain_names(r)?;
         return Ok(Some(match sort {
             Sort::Routine => Objects::RoutinesIn(kind, schemas),
             _ => Objects::AllIn(sort, schemas),
@@ -148,7 +141,10 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
     if let Some(kind) = routines::syntax::kind(r) {
         return Ok(Some(Objects::Routines(routines::syntax::names(r, kind)?)));
     }
-    if ["language", "large", "foreign", "tablespace", "parameter"].iter().any(|word| r.take(word)) {
+    if r.take("language") {
+        return Ok(Some(Objects::Languages(plain_names(r)?)));
+    }
+    if ["large", "foreign", "tablespace", "parameter"].iter().any(|word| r.take(word)) {
         return Ok(None);
     }
     let sorts = [
@@ -180,7 +176,7 @@ fn names(r: &mut Reader<'_>, sort: Sort) -> SqlResult<Vec<QualifiedName>> {
     Ok(names)
 }
 
-fn schema_names(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
+fn plain_names(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
     Ok(names(r, Sort::Schema)?.iter().map(|name| name.local().to_owned()).collect())
 }
 
@@ -195,7 +191,7 @@ pub fn default_privileges(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
         if r.take_all(&["for", "role"]) || r.take_all(&["for", "user"]) {
             makers = roles(r)?;
         } else if r.take_all(&["in", "schema"]) {
-            schemas = schema_names(r)?;
+            schemas = plain_names(r)?;
         } else {
             break;
         }

@@ -6,7 +6,7 @@ use quorate_catalog::kv::WriteOp;
 use quorate_catalog::references::{Part, Referrer};
 use quorate_catalog::roles::hba::HBA;
 use quorate_catalog::roles::{
-    Access, Attributes, DatabaseSetting, FIRST, Membership, RoleDef, predefined,
+    Access, Attributes, DatabaseSetting, FIRST, Grant, Membership, RoleDef, predefined,
 };
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, Link, ObjectId};
@@ -242,6 +242,10 @@ fn drop_role(
             .filter(|privileges| privileges.roles().any(|named| named == role.id));
         let makers = defaults.map(|privileges| access.name_of(privileges.maker));
         uses.extend(makers.map(|maker| format!("default privileges of role {maker}")));
+        let is_grantee = |grants: &[Grant]| grants.iter().any(|grant| grant.to == Some(role.id));
+        for entry in def.built_in.iter().filter(|entry| is_grantee(&entry.grants)) {
+            uses.push(format!("privileges for {} {}", entry.object.word(), entry.object.name()));
+        }
         if def.owner == role.id {
             uses.push(format!("owner of {what}"));
         } else if named {

@@ -1,6 +1,7 @@
 //! The rights that statements on routines need.
 
 use quorate_catalog::ObjectId;
+use quorate_catalog::roles::built_in::BuiltIn;
 use quorate_catalog::roles::{On, not_owner};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
@@ -25,6 +26,7 @@ impl Needs<'_> {
 
     fn creates_routine(&mut self, new: &NewRoutine) {
         self.creates(&new.name);
+        self.as_in_query(BuiltIn::Language(new.language.name().to_owned()).need());
         for ty in new.arguments.iter().map(|argument| &argument.ty).chain(&new.result) {
             if let WrittenType::Plain(ty) = ty {
                 self.uses(ty);

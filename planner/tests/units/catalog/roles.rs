@@ -33,6 +33,7 @@ fn rights_come_with_memberships_unless_they_are_not_inherited() {
         defaults: vec![],
         extensions: vec![],
         listed: vec![],
+        built_in: vec![],
         comment: None,
     };
     let roles = vec![role(1, &[], true), role(2, &[1], true), role(3, &[1], false)];

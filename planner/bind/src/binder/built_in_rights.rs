@@ -1,0 +1,57 @@
+//! The privileges that a statement needs on built-in functions and languages. Only those count
+//! whose grants the database has changed, so other calls cost nothing when they run.
+
+use quorate_catalog::ObjectId;
+use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::roles::privileges::Need;
+
+use super::Binder;
+use super::access::Access;
+use super::overloads::Arguments;
+use super::precedence::meant_rows;
+use crate::tree::Expr;
+
+impl Binder<'_> {
+    /// Whether a call may need a privilege. The body of a built-in routine needs none of its own.
+    fn is_restricted(&self) -> bool {
+        !self.context.catalog.built_in_grants().is_empty()
+            && !self.visible_variables().is_some_and(|variables| variables.is_built_in())
+    }
+
+    fn require_built_in(&mut self, object: &BuiltIn, role_of: Option<ObjectId>) {
+        if self.context.catalog.grants_on(object).is_some() {
+            let need = Need { role_of, ..object.need() };
+            self.accesses.push(Access { need, is_needed: true, through: None });
+        }
+    }
+
+    fn require_overloads(&mut self, name: &str, written: &Arguments, role_of: Option<ObjectId>) {
+        // This helper does the work of a function, and anybody can call it.
+        let name = if name == "pg_resize_large_object" { "lo_truncate" } else { name };
+        for row in meant_rows(self.context.catalog, name, written) {
+            self.require_built_in(&BuiltIn::function(row), role_of);
+        }
+    }
+
+    /// Records that the statement calls a built-in function.
+    pub(super) fn require_function(&mut self, name: &str, written: &Arguments) {
+        if self.is_restricted() {
+            self.require_overloads(name, written, None);
+        }
+    }
+
+    /// The same for a call that the grammar stands for, or that the aggregate `role_of` makes with
+    /// the privileges of its owner.
+    pub(super) fn require_implied(&mut self, name: &str, args: &[Expr], role_of: Option<ObjectId>) {
+        if self.is_restricted() {
+            let written =
+                Arguments { positional: args.to_vec(), named: Vec::new(), is_variadic: false };
+            self.require_overloads(name, &written, role_of);
+        }
+    }
+
+    /// Records that the statement runs a block of PL/pgSQL.
+    pub(super) fn require_plpgsql(&mut self) {
+        self.require_built_in(&BuiltIn::Language(String::from("plpgsql")), None);
+    }
+}

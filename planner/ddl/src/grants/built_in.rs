@@ -1,0 +1,75 @@
+//! Finds the built-in functions and languages that a `GRANT` or `REVOKE` acts on.
+
+use quorate_catalog::built_in::{PG_LANGUAGE, PG_PROC, Row};
+use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::routines::RoutineKind;
+use quorate_catalog::routines::lookup::RoutineName;
+use quorate_catalog::{CatalogChange, CatalogSnapshot};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use super::{Issuer, Objects};
+use crate::routines::change::built_in_notice;
+
+/// The built-in objects among those of a statement.
+pub(super) fn objects_of(
+    catalog: &CatalogSnapshot,
+    on: &Objects,
+    revokes: bool,
+    issuer: Issuer,
+    change: &mut CatalogChange,
+) -> SqlResult<Vec<BuiltIn>> {
+    let mut all = Vec::new();
+    match on {
+        Objects::Routines(names) => {
+            for name in names {
+                all.extend(functions(catalog, name, revokes, change)?);
+            }
+        }
+        Objects::RoutinesIn(Some(RoutineKind::Procedure), _) => {}
+        // Scripts of earlier releases have this statement, and must work during an upgrade.
+        Objects::RoutinesIn(..) if !issuer.is_new_format => {}
+        Objects::RoutinesIn(_, schemas) => {
+            let is_inside = |row: &Row| {
+                row.extension().is_some_and(|name| catalog.extension(name).is_some())
+                    && schemas.iter().any(|schema| schema == catalog.schema_of(*row))
+            };
+            all.extend(PG_PROC.rows().filter(is_inside).map(BuiltIn::function));
+        }
+        Objects::Languages(names) => {
+            for name in names {
+                all.extend(language(name, change)?);
+            }
+        }
+        Objects::Named(..) | Objects::AllIn(..) | Objects::Later { .. } => {}
+    }
+    // In an older format, everybody has what a `GRANT` would give.
+    Ok(if issuer.is_new_format || revokes { all } else { Vec::new() })
+}
+
+fn functions(
+    catalog: &CatalogSnapshot,
+    name: &RoutineName,
+    revokes: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<Vec<BuiltIn>> {
+    let rows = name.built_in_rows(catalog);
+    if rows.is_empty() && name.find_defined(catalog)?.is_none() {
+        if revokes && name.is_implemented() {
+            let name = name.written.join(".");
+            let what = format_args!("REVOKE on a form of {name} that pg_proc does not list");
+            return Err(SqlError::unsupported(what));
+        }
+        change.notices.push(built_in_notice(name));
+    }
+    Ok(rows.into_iter().map(BuiltIn::function).collect())
+}
+
+/// A language that Quorate lacks is skipped, so that a dump still loads.
+fn language(name: &str, change: &mut CatalogChange) -> SqlResult<Option<BuiltIn>> {
+    let found = PG_LANGUAGE.named(name).next().filter(|row| row.is("lanpltrusted"));
+    if found.is_none() {
+        let message = format!("no role can use language \"{name}\", skipping");
+        change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    }
+    Ok(found.map(BuiltIn::language))
+}
