@@ -110,6 +110,7 @@ features! {
     KeptPlacements = 34, "placements of storage that no table has";
     EarlyClears = 34, "freeing dropped storage at once";
     BuiltInRights = 35, "privileges on built-in functions and languages";
+    DatabaseLocks = 35, "advisory locks of one database";
 }
 
 /// The format of the first release.

@@ -278,8 +278,11 @@ ALTER SYSTEM SET max_connections = 5000
 -- format 32: HalfVectors
 CREATE TABLE halves (id int PRIMARY KEY, e halfvec(2))
 
+-- format 35: BuiltInRights
+REVOKE EXECUTE ON FUNCTION pg_sleep_for(interval) FROM PUBLIC
+
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks
 CREATE INDEX ON plain USING brin (d)
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$

@@ -210,8 +210,8 @@ impl Executor {
         if let Some(name) = &home {
             planner_settings.database = name.as_ref().to_owned();
         }
-        let advisory = Advisory::new(gateway.kv());
         let database = gateway.catalog().current().database_id(home.as_deref());
+        let advisory = Advisory::new(gateway.kv(), &gateway.cluster, database);
         Self {
             slots: SessionSlots::new(&gateway.slots, database),
             txn: Transaction::new(&gateway, home.clone(), advisory.clone()),

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
-use quorate_kvclient::advisory_keys::{Subject, subject_of};
+use quorate_kvclient::advisory_keys::{FIRST_DATABASE, Subject, row_of, subject_of};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::kv::TableMode;
@@ -302,10 +302,17 @@ impl ClusterSessions {
         let sessions: BTreeMap<_, _> = sessions.iter().map(|row| (row.lock_session, row)).collect();
         let (catalog, now) = (self.catalog.current(), self.kv.clock().physical().to_micros());
         let mut listed = BTreeSet::new();
+        let mut advisory = BTreeSet::new();
         let row = |lock: &pb::RowLock| {
             let (session, (on, mode)) = (sessions.get(&session_of(lock))?, shown(&catalog, lock)?);
             if let Locked::Relation(table) | Locked::Object(table) = on
                 && !listed.insert((session.pid, table, mode))
+            {
+                return None;
+            }
+            // During an upgrade, an advisory lock has two keys (rule W10).
+            if let Locked::Advisory(key) = on
+                && !advisory.insert((session.pid, row_of(FIRST_DATABASE, key), mode))
             {
                 return None;
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
+use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
@@ -220,4 +220,48 @@ async fn a_retried_statement_holds_the_locks_that_its_last_attempt_took() {
             text(&client, "SELECT pg_advisory_unlock_all()").await;
         }
     }
+}
+
+/// Sessions in the first database and in `other`, and a second one there.
+async fn in_two_databases(cluster: &Cluster) -> [Client; 3] {
+    let first = bank::connect(&cluster.url(0)).await.expect("it answers");
+    text(&first, "CREATE DATABASE other").await;
+    let url = format!("{}/other", cluster.url(0).rsplit_once('/').expect("a path").0);
+    let connect = async || bank::connect(&url).await.expect("it answers");
+    [first, connect().await, connect().await]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_database_has_its_own_locks() {
+    let _permit = permit::light().await;
+    let cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let [first, other, rival] = in_two_databases(&cluster).await;
+    // This statement waits for the format.
+    text(&first, "REVOKE USAGE ON LANGUAGE sql FROM PUBLIC").await;
+    for lock in ["pg_try_advisory_lock(149)", "pg_try_advisory_lock(1, 49)"] {
+        let sql = &format!("SELECT {lock}");
+        assert!(ask(&first, sql).await && ask(&other, sql).await, "{lock}");
+        assert!(!ask(&rival, sql).await, "{lock}");
+    }
+    let databases = "SELECT count(DISTINCT database) FROM pg_locks WHERE objid = 149";
+    assert_eq!(text(&first, databases).await, "2");
+    assert!(ask(&other, "SELECT pg_advisory_unlock(149)").await);
+    assert!(ask(&rival, "SELECT pg_try_advisory_lock(149)").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn below_its_format_a_lock_also_has_the_key_of_older_nodes() {
+    let _permit = permit::light().await;
+    let mut options = Options::replicated(1, 1);
+    options.args.extend(["--max-format", "34"].map(String::from));
+    let cluster = Cluster::start(options).await;
+    // A session in the first database takes the key that an older node takes in any.
+    let [older, other, rival] = in_two_databases(&cluster).await;
+    let [lock, unlock] = ["SELECT pg_try_advisory_lock(149)", "SELECT pg_advisory_unlock(149)"];
+    assert!(ask(&other, lock).await && ask(&other, lock).await);
+    assert_eq!(text(&older, "SELECT count(*) FROM pg_locks WHERE objid = 149").await, "1");
+    assert!(ask(&other, unlock).await);
+    assert!(!ask(&older, lock).await && !ask(&rival, lock).await);
+    assert!(ask(&other, unlock).await && !ask(&other, unlock).await);
+    assert!(ask(&older, lock).await && !ask(&other, lock).await);
 }
