@@ -37,7 +37,7 @@ impl Database {
     }
 
     /// Like [`Database::create`], while no other test uses the cluster. For tests that read reports
-    /// of the whole cluster, or take advisory locks, which all databases share.
+    /// of the whole cluster, such as `pg_locks`.
     pub async fn alone() -> Database {
         Database::with_shares(USERS_MAX).await
     }

@@ -21,6 +21,7 @@ pub(crate) mod contention;
 mod copy;
 mod cursors;
 mod forwarding;
+mod internal;
 pub(crate) mod interrupt;
 mod notices;
 mod outcome;

@@ -240,7 +240,10 @@ fn description(
     let number = args.get(1).and_then(|value| value.int().ok());
     let comment = |class, part| comments::find(session.names().0, oid, class, part);
     Ok(match name {
-        QUALIFIED_TYPE => objects.ty(oid, number).or_else(|| Some(format_type(oid, number))),
+        QUALIFIED_TYPE => objects.ty(oid, number).or_else(|| match ObjectId::of_oid(oid) {
+            Some(_) => Some(String::from("???")),
+            None => Some(format_type(oid, number)),
+        }),
         EXPRESSION | INDEX | CONSTRAINT | VIEW | RULE | PARTITION_KEY | PARTITION => {
             definition(session, name, args)
         }

@@ -111,6 +111,7 @@ async fn keys_without_the_shard_key_hold_across_buckets() {
         "CREATE TEMP TABLE t WITH (shard_key = k, shard_group = shop) AS SELECT 1 AS k",
         "ALTER TABLE line SET (replicas = 1)",
         "SHOW LEADER FROM TABLE hidden.t FOR VALUES (1)",
+        "SHOW LEADER FROM TABLE orders FOR VALUES (1)",
     ] {
         assert_eq!(refusal(&client, sql).await, "42501", "{sql}");
     }

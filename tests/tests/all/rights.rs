@@ -3,6 +3,7 @@
 use quorate_tests::bank;
 use quorate_tests::shared::Database;
 use tokio_postgres::Client;
+use tokio_postgres::types::{Kind, Type};
 
 use crate::groups::{refusal, text};
 
@@ -310,4 +311,31 @@ async fn after_discard_all_a_session_is_like_a_new_connection() {
     assert_eq!(refusal(&used, "SELECT lastval()").await, "55000");
     let slots = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'of_first_client'";
     assert_eq!(text(&new, slots).await, "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_is_a_boundary_for_types_collations_and_names() {
+    let [here, there] = [Database::create().await, Database::create().await];
+    let [here, there] = [session(&here).await, session(&there).await];
+    text(&there, "CREATE TYPE plan AS ENUM ('secret')").await;
+    let oid: u32 = text(&there, "SELECT 'plan'::regtype::oid").await.parse().expect("an oid");
+    let shown = format!("SELECT format_type({oid}, NULL), {oid}::regtype::text");
+    assert_eq!(text(&here, &shown).await, format!("???|{oid}"));
+    let ty = Type::new(String::from("plan"), oid, Kind::Simple, String::from("public"));
+    let refused = here.prepare_typed("SELECT enum_range($1)::text", &[ty]).await;
+    assert_eq!(bank::sqlstate(&refused.expect_err("the type is not here")), "42704");
+
+    for client in [&here, &there] {
+        text(client, "CREATE COLLATION german (provider = icu, locale = 'de')").await;
+        text(client, "CREATE TABLE word (w text COLLATE german)").await;
+    }
+    text(&there, "CREATE ROLE far_owner CREATEDB; SELECT lo_create(5)").await;
+    text(&there, "ALTER LARGE OBJECT 5 OWNER TO far_owner").await;
+    assert_eq!(refusal(&here, "DROP ROLE far_owner").await, "2BP01");
+    text(&here, "SET ROLE far_owner").await;
+    assert_eq!(refusal(&here, "CREATE DATABASE template1").await, "42P04");
+    text(&here, "RESET ROLE").await;
+    let name = text(&there, "SELECT current_database()").await;
+    text(&here, &format!("DROP DATABASE {name} WITH (FORCE)")).await;
+    text(&here, "DROP ROLE far_owner").await;
 }

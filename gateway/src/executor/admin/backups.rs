@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use quorate_maintenance::backup::{LeftKey, Summary, Wanted};
-use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{AsOf, BackupCommand, Restored};
@@ -14,9 +13,10 @@ use quorate_proto::Timestamp;
 
 use super::Admin;
 use crate::Gateway;
+use crate::executor::OutColumn;
+use crate::executor::internal::run_as_first_role;
 use crate::executor::outcome::Outcome;
 use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
-use crate::executor::{Executor, Hello, OutColumn, Situation};
 
 const DONE: [(&str, PgType); 4] = [
     ("tables", PgType::Int8),
@@ -52,19 +52,8 @@ fn value(summary: &Summary, column: &str) -> Datum<'static> {
 /// as it was.
 fn add_key(gateway: Arc<Gateway>, key: LeftKey) -> BoxFuture<'static, Option<SqlError>> {
     Box::pin(async move {
-        let run = async |sql: String| {
-            let database = key.table.database().unwrap_or(gateway.database());
-            let settings = vec![(String::from("statement_timeout"), String::from("0"))];
-            let hello =
-                Hello { user: FIRST_NAME.to_owned(), database: database.to_owned(), settings };
-            let mut session = Executor::open(gateway.clone(), hello)?;
-            session.client.is_internal = true;
-            for statement in session.split(&sql)?.iter() {
-                let prepared = session.prepare(statement.clone(), &[]).await?;
-                session.run(&prepared, Vec::new(), Situation::default()).await?;
-            }
-            session.finish_implicit().await
-        };
+        let database = key.table.database().unwrap_or(gateway.database());
+        let run = |sql| run_as_first_role(gateway.clone(), database.to_owned(), sql);
         let outcome = match &key.statement {
             Err(why) => format!("is not restored: {why}"),
             Ok(sql) => match run(sql.clone()).await.err()? {

@@ -1,6 +1,8 @@
 //! Commands about the buckets of shard groups: `SPLIT INTO`, `ISOLATE` and `SHOW LEADER`.
 
 use bytes::Bytes;
+use quorate_planner::catalog::roles::Rights;
+use quorate_planner::catalog::roles::privileges::Need;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::names::QualifiedName;
@@ -52,8 +54,8 @@ impl Admin<'_> {
         Ok(tag("ALTER TABLE"))
     }
 
-    /// The node that leads a value of the shard key or, without one, of the primary key. Any client
-    /// may ask, to choose its gateway.
+    /// The node that leads a value of the shard key or, without one, of the primary key. Any user of
+    /// the table may ask, to choose its gateway.
     pub(super) async fn show_leader(
         &self,
         name: &QualifiedName,
@@ -61,7 +63,13 @@ impl Admin<'_> {
     ) -> Result<Outcome, SqlError> {
         let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
         let table = catalog.expect_table(name)?;
-        self.privileges().check_schema_of(&table.name)?;
+        let privileges = self.privileges();
+        privileges.check_schema_of(&table.name)?;
+        let may = |rights| privileges.check_needs(&[Need::of(table.id, rights, Some(Vec::new()))]);
+        let writes = [Rights::INSERT, Rights::UPDATE, Rights::DELETE];
+        if !self.reads_all_stats() && writes.into_iter().all(|rights| may(rights).is_err()) {
+            may(Rights::SELECT)?;
+        }
         let key: Bytes = match table.sharding {
             Some(_) => bucket_of(&catalog, name, values)?.key(&table.prefix()),
             None => {

@@ -99,6 +99,7 @@ impl Executor {
         if op.temporary().is_some() {
             self.restriction.check_lasting("create temporary table")?;
         }
+        Box::pin(self.check_other_large_objects(&bound)).await?;
         Box::pin(self.settle_large_objects(op)).await?;
         let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
         let before = self.txn.catalog();

@@ -1,10 +1,11 @@
 //! What `REASSIGN OWNED`, `DROP OWNED` and `DROP ROLE` do to large objects, which are rows and not
 //! entries of the catalog.
 
+use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::routines::built_in::LARGE_OBJECTS;
-use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::grants::AccessOp;
 use quorate_planner::ddl::roles::RoleOp;
+use quorate_planner::ddl::{BoundDdl, DdlOp};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::names::QualifiedName;
@@ -12,6 +13,7 @@ use quorate_planner::parse::{StatementKind, parse};
 use quorate_planner::syntax::print::{literal, quoted};
 
 use crate::executor::Executor;
+use crate::executor::internal::run_as_first_role;
 use crate::executor::rows::Params;
 
 /// The calls of built-in routines that a statement needs. They ignore a role that does not exist.
@@ -33,7 +35,33 @@ fn calls(op: &DdlOp) -> Vec<String> {
     }
 }
 
+/// The statement that makes some calls.
+fn block_of(calls: &[String]) -> String {
+    format!("DO {}", literal(&format!("BEGIN {} END", calls.concat())))
+}
+
 impl Executor {
+    /// Refuses to drop a role that has large objects in another database.
+    pub(super) async fn check_other_large_objects(&self, bound: &BoundDdl) -> Result<(), SqlError> {
+        if !matches!(bound.op, DdlOp::Role(RoleOp::Drop { .. })) {
+            return Ok(());
+        }
+        bound.check(&self.txn.catalog())?;
+        let whole = self.gateway.catalog().current();
+        let table = QualifiedName::new(LARGE_OBJECTS, "objects");
+        let mut homes: Vec<DatabaseName> =
+            Vec::from_iter(whole.databases().map(|name| Some(name.into())));
+        homes.push(None);
+        homes.retain(|home| *home != self.client.home && whole.of(home).table(&table).is_some());
+        for home in homes {
+            let database = home.as_deref().unwrap_or(self.gateway.database());
+            let sql = block_of(&calls(&bound.op));
+            let checked = run_as_first_role(self.gateway.clone(), database.to_owned(), sql).await;
+            checked.map_err(|error| error.with_hint(format!("Look in database {database}.")))?;
+        }
+        Ok(())
+    }
+
     /// Runs a statement's part for the large objects of this database, in a transaction that stays
     /// open for the rest.
     pub(super) async fn settle_large_objects(&mut self, op: &DdlOp) -> Result<(), SqlError> {
@@ -47,8 +75,7 @@ impl Executor {
         }
         // The statement is not retried after a conflict.
         self.txn.running()?.txn.lock_before_writing();
-        let block = format!("DO {}", literal(&format!("BEGIN {} END", calls.concat())));
-        let mut statement = parse(&block)?.swap_remove(0);
+        let mut statement = parse(&block_of(&calls))?.swap_remove(0);
         // Only a user's `DO` needs the privilege on the language.
         if let StatementKind::Do(_, tag) = &mut statement.kind {
             *tag = "";

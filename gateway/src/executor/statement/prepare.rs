@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::names::Names;
 use quorate_planner::catalog::store::lookups::Dependencies;
 use quorate_planner::catalog::{CatalogSnapshot, qualified_user_type, type_named};
@@ -186,9 +187,15 @@ impl Executor {
         oids: &[u32],
     ) -> Result<Arc<PreparedStatement>, SqlError> {
         let unknown = PgType::Unknown.oid();
+        // The process knows the types of all databases, and an error would show their labels.
+        let is_here = |oid: u32| {
+            ObjectId::of_oid(oid).is_none()
+                || self.txn.catalog().type_name(oid).is_some()
+                || self.newest_catalog().type_name(oid).is_some()
+        };
         let ty = |oid: &u32| match *oid {
             oid if oid == 0 || oid == unknown => Ok(None),
-            oid => PgType::by_oid(oid).map(Some).ok_or_else(|| {
+            oid => PgType::by_oid(oid).filter(|_| is_here(oid)).map(Some).ok_or_else(|| {
                 let message = format!("type with OID {oid} does not exist");
                 SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             }),

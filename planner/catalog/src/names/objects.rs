@@ -214,7 +214,10 @@ impl Objects<'_> {
                 let is_found = self.finds_relation(&name);
                 if is_found { identifier_sql(name.local()) } else { name.sql_with_schema() }
             }),
-            Named::Type => self.ty(oid, None),
+            // The process may know the oid as that of a type in another database.
+            Named::Type => {
+                self.ty(oid, None).or_else(|| ObjectId::of_oid(oid).map(|_| oid.to_string()))
+            }
             Named::Object(Reg::Proc) => self.function(oid, false),
             Named::Object(Reg::Procedure) => self.function(oid, true),
             Named::Object(Reg::Oper) => PG_OPERATOR.get(oid).map(|row| {

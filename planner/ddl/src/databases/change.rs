@@ -12,7 +12,7 @@ use quorate_types::names::{PUBLIC, SchemaName};
 use super::DatabaseOp;
 use crate::schemas;
 
-fn exists(name: &str) -> SqlError {
+pub(super) fn exists(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"))
 }
 

@@ -3,11 +3,19 @@
 use quorate_catalog::roles::{On, not_owner};
 
 use super::DatabaseOp;
+use super::change::exists;
 use crate::rights::{Needs, Right, refusal};
+
 impl Needs<'_> {
     pub(crate) fn database(&mut self, op: &DatabaseOp) {
         let catalog = self.catalog;
         let owns = |name: &str| [Right::Owns(On::Database(catalog.database_id(Some(name))))];
+        // Tools connect to `template1` as a superuser, and would run its owner's code.
+        if let DatabaseOp::Create { name, .. } | DatabaseOp::Rename { to: name, .. } = op
+            && matches!(name.as_str(), "template0" | "template1")
+        {
+            self.any_of([], exists(name));
+        }
         match op {
             DatabaseOp::Create { template, owner, .. } => {
                 self.any_of(

@@ -203,7 +203,10 @@ fn drop_contents(
     let tables: Vec<&Arc<TableDef>> =
         catalog.tables().filter(|table| is_inside(&table.name)).collect();
     for basis in ColumnBasis::all(catalog).into_iter().filter(|basis| is_inside(basis.name())) {
-        let mut others = catalog.tables().filter(|table| !is_inside(&table.name));
+        // A collation is known by its name, which another database may use too.
+        let is_beside = |name: &QualifiedName| name.database() == basis.name().database();
+        let mut others =
+            catalog.tables().filter(|table| !is_inside(&table.name) && is_beside(&table.name));
         if let Some(table) = others.find(|table| table.columns.iter().any(|c| basis.is_of(c))) {
             let word = basis.word();
             let name = basis.name().sql();

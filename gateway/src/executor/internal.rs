@@ -1,0 +1,29 @@
+//! Runs the statements that another statement needs in a session of their own.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use quorate_planner::catalog::roles::FIRST_NAME;
+use quorate_planner::error::SqlError;
+
+use super::{Executor, Hello, Situation};
+use crate::Gateway;
+
+/// Runs a text as the first role in a database, and commits it.
+pub(super) fn run_as_first_role(
+    gateway: Arc<Gateway>,
+    database: String,
+    sql: String,
+) -> BoxFuture<'static, Result<(), SqlError>> {
+    Box::pin(async move {
+        let settings = vec![(String::from("statement_timeout"), String::from("0"))];
+        let hello = Hello { user: FIRST_NAME.to_owned(), database, settings };
+        let mut session = Executor::open(gateway, hello)?;
+        session.client.is_internal = true;
+        for statement in session.split(&sql)?.iter() {
+            let prepared = session.prepare(statement.clone(), &[]).await?;
+            session.run(&prepared, Vec::new(), Situation::default()).await?;
+        }
+        session.finish_implicit().await
+    })
+}
