@@ -5,6 +5,7 @@ use quorate_catalog::roles::built_in::BuiltInGrants;
 use quorate_catalog::roles::grants::{add_grant, take_grant};
 use quorate_catalog::roles::{Access, AccessDef, FIRST, Grant, On, RIGHTS, Rights, Sort, denied};
 use quorate_catalog::routines::built_in::LARGE_OBJECTS;
+use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -13,6 +14,7 @@ use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 use super::defaults::Alteration;
 use super::owned::drop_owned;
 use super::{AccessOp, Issuer, Objects, built_in, defaults};
+use crate::listed::change::check_new_owner;
 
 impl AccessOp {
     pub(crate) fn apply(
@@ -68,14 +70,13 @@ impl AccessOp {
             }
             Self::Reassign { from, to } => {
                 let to = access.expect_role(to)?.id;
-                for from in from {
-                    let from = access.expect_role(from)?.id;
-                    let owned = access.objects().filter(|def| def.owner == from);
-                    for def in owned.filter(|def| is_in_reach(catalog, def.on)) {
-                        give(access, def.on, to, change)?;
-                    }
+                let from = from.iter().map(|name| Ok(access.expect_role(name)?.id));
+                let from: Vec<ObjectId> = from.collect::<SqlResult<_>>()?;
+                let owned = access.objects().filter(|def| from.contains(&def.owner));
+                for def in owned.filter(|def| is_in_reach(catalog, def.on)) {
+                    give(access, def.on, to, change)?;
                 }
-                Ok(())
+                reassign_listed(&after(catalog, change)?, &from, to, change)
             }
         }
     }
@@ -286,6 +287,31 @@ pub(super) fn give(
             access.of(On::Public(id)).filter(|def| access.follows_database(def.on))
     {
         change.writes.push(codec::put_access(&given(AccessDef::clone(public), owner))?);
+    }
+    Ok(())
+}
+
+/// `REASSIGN OWNED` for the objects that the database's row lists.
+fn reassign_listed(
+    catalog: &CatalogSnapshot,
+    from: &[ObjectId],
+    to: ObjectId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let is_given = |owner: Option<ObjectId>| owner.is_some_and(|role| from.contains(&role));
+    let before = catalog.access().row_of(catalog.database());
+    let mut row = before.clone();
+    for def in row.listed.iter_mut().filter(|def| is_given(def.owner)) {
+        check_new_owner(catalog, def, to)?;
+        def.owner = Some(to);
+    }
+    for def in row.extensions.iter_mut().filter(|def| is_given(def.owner)) {
+        def.owner = Some(to);
+    }
+    if row != before {
+        let write = codec::put_access(&row)?;
+        change.writes.retain(|earlier| earlier.key != write.key);
+        change.writes.push(write);
     }
     Ok(())
 }

@@ -73,6 +73,25 @@ fn remove<'a>(
     )
 }
 
+/// Refuses to give an ordinary role what only a superuser may create.
+pub(crate) fn check_new_owner(
+    catalog: &CatalogSnapshot,
+    def: &ListedDef,
+    owner: ObjectId,
+) -> SqlResult<()> {
+    let what = match &def.body {
+        _ if catalog.access().is_superuser(owner) => return Ok(()),
+        Listed::Publication(all) if all.has_all_tables || !all.schemas.is_empty() => {
+            "a publication of all tables or of a schema"
+        }
+        Listed::EventTrigger(_) => "an event trigger",
+        _ => return Ok(()),
+    };
+    let message = format!("permission denied to change owner of {}", def.described());
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+        .with_hint(format!("The owner of {what} must be a superuser.")))
+}
+
 /// `DROP OWNED`: drops the objects of these roles.
 pub(crate) fn drop_owned(
     catalog: &CatalogSnapshot,
@@ -183,15 +202,6 @@ impl ListedOp {
             (ListedAction::Publish(change), Listed::Publication(publication)) => {
                 new.body = change.applied(catalog, Some(publication), name.local())?;
             }
-            (ListedAction::Owner(role), Listed::Publication(publication))
-                if (publication.has_all_tables || !publication.schemas.is_empty())
-                    && !catalog.access().is_superuser(catalog.access().expect_role(role)?.id) =>
-            {
-                let message = format!("permission denied to change owner of {}", old.described());
-                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(
-                    "The owner of a publication of all tables or of a schema must be a superuser.",
-                ));
-            }
             (ListedAction::Rename(to), _) => {
                 new.name = name.with_local(to);
                 if catalog.find_listed(self.kind, &new.name, &[]).is_some() {
@@ -200,7 +210,9 @@ impl ListedOp {
                 }
             }
             (ListedAction::Owner(role), _) => {
-                new.owner = Some(catalog.access().expect_role(role)?.id)
+                let owner = catalog.access().expect_role(role)?.id;
+                check_new_owner(catalog, old, owner)?;
+                new.owner = Some(owner);
             }
             (ListedAction::Comment(text), _) => new.comment.clone_from(text),
             _ => return Err(SqlError::internal("an action for another kind of object")),
