@@ -6,6 +6,7 @@ use quorate_catalog::built_in::{PG_CLASS, Row};
 use quorate_catalog::roles::grants::shown;
 use quorate_catalog::roles::{DATABASE_OWNER, On, role_oid};
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::routines::built_in::is_internal;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
 use quorate_ddl::print::Shown;
@@ -94,7 +95,8 @@ impl<'a> About<'a> {
 
     pub fn tables(&self) -> impl Iterator<Item = &'a Arc<TableDef>> + use<'a> {
         let catalog = self.catalog;
-        self.wanted(catalog.tables(), |id| catalog.table_by_id(id))
+        let all = self.wanted(catalog.tables(), |id| catalog.table_by_id(id));
+        all.filter(|table| !is_internal(&table.name))
     }
 
     /// The tables that are no materialized views.
@@ -109,7 +111,8 @@ impl<'a> About<'a> {
 
     pub fn sequences(&self) -> impl Iterator<Item = &'a SequenceDef> + use<'a> {
         let catalog = self.catalog;
-        self.wanted(catalog.sequences(), |id| catalog.sequence_by_id(id))
+        let all = self.wanted(catalog.sequences(), |id| catalog.sequence_by_id(id));
+        all.filter(|def| !is_internal(&def.name))
     }
 
     pub fn types(&self) -> impl Iterator<Item = &'a Arc<TypeDef>> + use<'a> {

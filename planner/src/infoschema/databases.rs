@@ -1,6 +1,7 @@
 //! Databases, schemas, collations and keywords in `pg_catalog`.
 
 use quorate_catalog::roles::On;
+use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 use quorate_catalog::schemas::{FIXED, PG_CATALOG_OID, PUBLIC_OID};
 use quorate_types::collation::Collation;
 
@@ -35,7 +36,7 @@ pub(super) fn pg_database(about: &About<'_>, out: &mut Relation) {
 pub(super) fn pg_namespace(about: &About<'_>, out: &mut Relation) {
     let fixed = FIXED.into_iter().filter(|(_, name)| about.catalog.has_schema(name));
     let made = about.catalog.schemas().map(|def| (def.id.oid(), def.name.local.as_str()));
-    for (oid, name) in fixed.chain(made) {
+    for (oid, name) in fixed.chain(made).filter(|(_, name)| *name != LARGE_OBJECTS) {
         let on = about
             .catalog
             .schema_object(name)

@@ -10,6 +10,7 @@ use quorate_catalog::names::public_alone;
 use quorate_catalog::policies::PolicyDef;
 use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::routines::built_in::is_internal;
 use quorate_catalog::schemas::{PG_CATALOG, PUBLIC_OID};
 use quorate_catalog::tables::foreign_keys::key_index;
 use quorate_catalog::{ColumnDef, IndexDef, ObjectId, TableDef, TypeDef};
@@ -395,7 +396,7 @@ impl Dependencies<'_> {
 pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
     let catalog = about.catalog;
     let mut all = Dependencies { about, all: BTreeSet::new() };
-    for def in catalog.sequences() {
+    for def in catalog.sequences().filter(|def| !is_internal(&def.name)) {
         all.add_schema(relation(def.id), &def.name);
         let Some((table, column)) = def.owner else { continue };
         let Some(table) = catalog.table_by_id(table) else { continue };
@@ -413,7 +414,7 @@ pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
         all.relation(&as_table);
         all.add_references(&**view, |part| objects_of_part(about, &as_table, part));
     }
-    catalog.tables().for_each(|table| all.table(table));
+    catalog.tables().filter(|table| !is_internal(&table.name)).for_each(|table| all.table(table));
     catalog.types().for_each(|def| all.user_type(def));
     for (def, fields) in composites(about) {
         all.add(relation(def.id), ty(def.id.oid()), INTERNAL);

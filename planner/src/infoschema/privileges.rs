@@ -12,7 +12,7 @@ pub(super) fn privileges(about: &About<'_>, out: &mut Relation) {
     for (id, columns) in about.columns() {
         add_object(out, about, (id, Sort::Table), &columns);
     }
-    let sequences = catalog.sequences().map(|def| (def.id, Sort::Sequence));
+    let sequences = about.sequences().map(|def| (def.id, Sort::Sequence));
     let types = catalog.types().map(|def| (def.id, Sort::Type));
     let routines = catalog.routines().map(|def| (def.id, Sort::Routine));
     for object in sequences.chain(types).chain(routines) {

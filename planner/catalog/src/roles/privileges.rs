@@ -8,6 +8,7 @@ use super::built_in::BuiltIn;
 use super::{On, Rights, Sort, denied};
 use crate::ids::{ColumnId, ObjectId};
 use crate::names::is_temporary;
+use crate::routines::built_in::is_internal;
 use crate::store::snapshot::CatalogSnapshot;
 
 /// The privileges that a statement needs on a relation.
@@ -89,6 +90,9 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
         // A call has another need for its name.
         if !need.is_stored && !need.is_call() {
             check_schema(catalog, who, name)?;
+        }
+        if is_internal(name) && need.rights.without(Rights::SELECT).any() {
+            return Err(denied(word, name.local()));
         }
         let held = access.rights(who, On::Object(need.relation), sort);
         let missing = need.rights.without(held);

@@ -22,6 +22,12 @@ const SOURCES: [&str; 4] = [
 /// The schema of the tables that hold large objects.
 pub const LARGE_OBJECTS: &str = "pg_large_objects";
 
+/// Whether a relation is internal storage. The system tables do not list it, and only built-in
+/// routines and superusers write it.
+pub fn is_internal(name: &QualifiedName) -> bool {
+    name.schema() == LARGE_OBJECTS
+}
+
 /// The setting in which a built-in `SECURITY DEFINER` routine finds the oid of its caller.
 pub const CALLER: &str = "large_objects.caller";
 
