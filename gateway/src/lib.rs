@@ -222,8 +222,11 @@ impl Gateway {
                 // Rebuilding an index takes long, and must not delay the other checks.
                 upgrading.take_if(|task: &mut tokio::task::JoinHandle<()>| task.is_finished());
                 let schema = self.schema.clone();
+                let cluster = self.cluster.clone();
                 upgrading.get_or_insert_with(|| {
                     runtime::spawn(async move {
+                        // A lock call does not ask for the format, so the gateway learns it here.
+                        drop(cluster.has(quorate_proto::Feature::DatabaseLocks).await);
                         if let Err(error) = schema.upgrade().await {
                             tracing::debug!(%error, "earlier definitions are converted later");
                         }

@@ -111,7 +111,7 @@ impl CatalogSnapshot {
     pub fn access_with(&self, object: &BuiltIn) -> Access {
         let on = On::Object(object.id());
         let grants = self.grants_on(object).map_or_else(|| object.first_grants(), <[_]>::to_vec);
-        let mut access = self.access().clone();
+        let mut access = Access::clone(self.access());
         let def = AccessDef { grants: Some(grants), ..access.row_of(on) };
         access.set_rights(on, Some(def));
         access

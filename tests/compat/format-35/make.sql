@@ -1,0 +1,8 @@
+CREATE ROLE limited;
+CREATE ROLE trusted;
+CREATE TABLE note (id int PRIMARY KEY, body text);
+INSERT INTO note VALUES (1, 'kept');
+GRANT SELECT ON note TO limited, trusted;
+REVOKE EXECUTE ON FUNCTION upper(text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION upper(text) TO trusted;
+REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC;
