@@ -16,7 +16,9 @@ pub(super) fn run_as_first_role(
     sql: String,
 ) -> BoxFuture<'static, Result<(), SqlError>> {
     Box::pin(async move {
-        let settings = vec![(String::from("statement_timeout"), String::from("0"))];
+        // The database's owner may have stored other values.
+        let settings = [("statement_timeout", "0"), ("role", "none")];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
         let hello = Hello { user: FIRST_NAME.to_owned(), database, settings };
         let mut session = Executor::open(gateway, hello)?;
         session.client.is_internal = true;

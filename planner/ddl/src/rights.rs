@@ -21,7 +21,7 @@ use crate::statement::DdlOp;
 pub enum Origin {
     /// A user has written it.
     Written,
-    /// It follows from a statement whose rights have been checked. The owner of a table may take
+    /// The statement follows from one whose rights have been checked. The owner of a table may take
     /// such a step for the table's partitions, and in their schemas.
     Derived,
 }
@@ -213,6 +213,16 @@ impl<'a> Needs<'a> {
     pub fn creates_beside(&mut self, table: &QualifiedName) {
         if self.origin == Origin::Written && self.catalog.table(table).is_some() {
             self.creates(table);
+        }
+    }
+
+    /// Creating an index for a table and, unless it `is_only` for that, for its partitions.
+    pub fn creates_indexes(&mut self, name: &QualifiedName, is_only: bool) {
+        self.creates_beside(name);
+        let catalog = self.catalog;
+        let Some(table) = catalog.table(name).filter(|_| !is_only) else { return };
+        for partition in catalog.with_partitions(table).iter().skip(1) {
+            self.creates_beside(&partition.name);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::built_in::{PG_PROC, Row, Table};
-use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::roles::grants::grant_shown;
 use quorate_catalog::schemas::PG_CATALOG_OID;
 use quorate_types::array::PgArray;

@@ -3,7 +3,7 @@
 use quorate_catalog::ObjectId;
 use quorate_catalog::built_in::{PG_LANGUAGE, PG_PROC};
 use quorate_catalog::names::Names;
-use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::routines::syntax::routine_named;
 use quorate_functions::fixed::is_built_in;
 use quorate_functions::registry::REGISTRY;

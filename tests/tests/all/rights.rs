@@ -331,11 +331,13 @@ async fn a_database_is_a_boundary_for_types_collations_and_names() {
     }
     text(&there, "CREATE ROLE far_owner CREATEDB; SELECT lo_create(5)").await;
     text(&there, "ALTER LARGE OBJECT 5 OWNER TO far_owner").await;
+    let name = text(&there, "SELECT current_database()").await;
+    text(&there, "REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC").await;
+    text(&there, &format!("ALTER DATABASE {name} SET role = far_owner")).await;
     assert_eq!(refusal(&here, "DROP ROLE far_owner").await, "2BP01");
     text(&here, "SET ROLE far_owner").await;
     assert_eq!(refusal(&here, "CREATE DATABASE template1").await, "42P04");
     text(&here, "RESET ROLE").await;
-    let name = text(&there, "SELECT current_database()").await;
     text(&here, &format!("DROP DATABASE {name} WITH (FORCE)")).await;
     text(&here, "DROP ROLE far_owner").await;
 }

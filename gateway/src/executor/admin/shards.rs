@@ -54,8 +54,8 @@ impl Admin<'_> {
         Ok(tag("ALTER TABLE"))
     }
 
-    /// The node that leads a value of the shard key or, without one, of the primary key. Any user of
-    /// the table may ask, to choose its gateway.
+    /// The node that leads a value of the shard key or, without one, of the primary key. Any user
+    /// of the table may ask, to choose its gateway.
     pub(super) async fn show_leader(
         &self,
         name: &QualifiedName,

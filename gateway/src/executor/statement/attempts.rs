@@ -9,11 +9,11 @@ const RESTARTS_MAX: usize = 100;
 /// The restarts that a statement allows, besides that for a changed row (rule K4).
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Restarts {
-    /// Its first attempt is undone even if it succeeds (`quorate.rehearse`).
+    /// The first attempt is undone even if it succeeds (`quorate.rehearse`).
     pub rehearses: bool,
-    /// It may move to a newer catalog, if one of its routines has met a schema change.
+    /// The statement may move to a newer catalog, if one of its routines has met a schema change.
     pub follows_catalog: bool,
-    /// It is a query, which may move to a certain snapshot (rule R10).
+    /// The statement is a query, which may move to a certain snapshot (rule R10).
     pub is_query: bool,
 }
 
@@ -41,11 +41,11 @@ pub(super) struct Attempt {
     /// The number of attempts before it.
     pub earlier: usize,
     pub end: End,
-    /// It has run no command, and has released no earlier advisory lock.
+    /// The attempt has run no command, and has released no earlier advisory lock.
     pub can_be_undone: bool,
     /// Another attempt would go unnoticed: it has used no sequence and created no slot.
     pub can_be_rehearsed: bool,
-    /// It has changed a replication slot, although it may look like a query.
+    /// The attempt has changed a replication slot, although it may look like a query.
     pub has_changed_slots: bool,
 }
 

@@ -2,7 +2,7 @@
 //! whose grants the database has changed, so other calls cost nothing when they run.
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::roles::privileges::Need;
 
 use super::Binder;
@@ -26,9 +26,15 @@ impl Binder<'_> {
     }
 
     fn require_overloads(&mut self, name: &str, written: &Arguments, role_of: Option<ObjectId>) {
-        // This helper does the work of a function, and anybody can call it.
-        let name = if name == "pg_resize_large_object" { "lo_truncate" } else { name };
-        for row in meant_rows(self.context.catalog, name, written) {
+        // These calls do the work of another function.
+        let inner = match name {
+            "pg_resize_large_object" => Some("lo_truncate"),
+            "pg_sleep_for" | "pg_sleep_until" => Some("pg_sleep"),
+            _ => None,
+        };
+        let catalog = self.context.catalog;
+        let names = [name].into_iter().chain(inner);
+        for row in names.flat_map(|name| meant_rows(catalog, name, written)) {
             self.require_built_in(&BuiltIn::function(row), role_of);
         }
     }

@@ -1,7 +1,7 @@
 //! Decides between a user's routine and the built-in functions of the same name, by their rows in
 //! `pg_proc`. A routine that wins wrongly runs with the rights of everybody who calls the function.
 
-use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, type_named};
+use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, catalog_first, type_named};
 use quorate_catalog::names::Names;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{RoutineType, built_in};
@@ -141,7 +141,7 @@ impl Contest<'_> {
 pub(super) fn meant_rows(catalog: &CatalogSnapshot, name: &str, written: &Arguments) -> Vec<Row> {
     let fit_of = |row: Row| Some(fit(catalog, written, &parameters_of(row, written)?));
     let best = PG_PROC.named(name).map(fit_of).max().flatten();
-    PG_PROC.named(name).filter(|row| fit_of(*row) == best).collect()
+    catalog_first(PG_PROC.named(name).filter(|row| fit_of(*row) == best).collect())
 }
 
 /// The type that a function takes for each written argument; `None` if it cannot take them.

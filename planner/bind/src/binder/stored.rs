@@ -68,15 +68,17 @@ impl Binder<'_> {
     /// The value of a column for which a statement gives none.
     pub(super) fn default_of(&mut self, column: &ColumnDef) -> SqlResult<Expr> {
         let Some(default) = &column.default else { return Ok(Expr::null(column.ty)) };
+        let access_count = self.accesses.len();
         let mut value = self.stored_expr((&default.sql, DEFAULT), None, |binder, expr| {
             binder.value_for(expr, column)
         })?;
-        // A role that may write an identity column needs no privilege on its sequence.
+        // A role that may write an identity column needs no privilege on its sequence or `nextval`.
         let call =
             if matches!(value.kind, Kind::Cast { .. }) { &mut value.args[0] } else { &mut value };
         if column.identity.is_some()
             && matches!(call.kind, Kind::Call(function) if function.0.name == NEXTVAL)
         {
+            self.accesses.truncate(access_count);
             *call = self.call(NEXT_IDENTITY, std::mem::take(&mut call.args))?;
         }
         Ok(value)

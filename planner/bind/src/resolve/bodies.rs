@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use quorate_catalog::ObjectId;
 use quorate_catalog::names::Names;
-use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::views::Reads;

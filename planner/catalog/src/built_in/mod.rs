@@ -28,6 +28,14 @@ impl CatalogSnapshot {
     }
 }
 
+/// Of some functions that fit equally well, those of `pg_catalog` if there are any.
+pub fn catalog_first(mut rows: Vec<Row>) -> Vec<Row> {
+    if rows.iter().any(|row| row.extension().is_none()) {
+        rows.retain(|row| row.extension().is_none());
+    }
+    rows
+}
+
 /// A system table or view. That of an extension counts as being in `pg_catalog`.
 pub fn relation(schema: &str, name: &str) -> Option<Row> {
     let is_system = crate::schemas::SYSTEM_SCHEMAS.contains(&schema);

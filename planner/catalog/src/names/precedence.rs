@@ -61,9 +61,9 @@ impl Names<'_> {
                 let is_harmless = || {
                     def.domain().is_none() || access.is_superuser(access.owner(On::Object(def.id)))
                 };
-                !self.is_resolved
-                    && (self.comes_first(extension, full.schema()) != Some(true)
-                        || is_recent(local) && is_harmless())
+                // Earlier releases have stored such a name without its schema.
+                is_recent(local) && is_harmless()
+                    || !self.is_resolved && self.comes_first(extension, full.schema()) != Some(true)
             }),
             _ => {
                 def.is_some()

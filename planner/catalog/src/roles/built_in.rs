@@ -2,11 +2,10 @@
 //! until a database records other grants for it.
 
 use quorate_types::error::SqlResult;
-use serde::{Deserialize, Serialize};
 
 use super::grants::first_grants;
 use super::privileges::Need;
-use super::{Access, AccessDef, FIRST, Grant, On, Rights, Sort, denied, granted};
+use super::{Access, AccessDef, BuiltIn, FIRST, Grant, On, Rights, Sort, denied, granted};
 use crate::built_in::{PG_LANGUAGE, PG_PROC, Row};
 use crate::ids::ObjectId;
 use crate::store::snapshot::CatalogSnapshot;
@@ -18,28 +17,14 @@ const FUNCTION_IDS: u64 = 1 << 61;
 /// The same for languages.
 const LANGUAGE_IDS: u64 = FUNCTION_IDS + (1 << 32);
 
-/// A built-in object with privileges. It is stored by name, as its oid may change with a release.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum BuiltIn {
-    /// A function, with the oids of the types of its inputs.
-    Function(String, Vec<u32>),
-    /// A language.
-    Language(String),
-}
-
-/// The grants on a built-in object in one database.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct BuiltInGrants {
-    /// The object.
-    pub object: BuiltIn,
-    /// All grants on it.
-    pub grants: Vec<Grant>,
-}
-
 impl BuiltIn {
     /// The function of a row of `pg_proc`.
     pub fn function(row: Row) -> Self {
-        Self::Function(row.text("proname").to_owned(), row.oids("proargtypes"))
+        Self::Function {
+            name: row.text("proname").to_owned(),
+            inputs: row.oids("proargtypes"),
+            extension: row.extension().map(str::to_owned),
+        }
     }
 
     /// The language of a row of `pg_language`.
@@ -59,8 +44,8 @@ impl BuiltIn {
     /// An id that no other object has.
     pub fn id(&self) -> ObjectId {
         let (first, row) = match self {
-            Self::Function(name, inputs) => {
-                (FUNCTION_IDS, PG_PROC.named(name).find(|row| row.oids("proargtypes") == *inputs))
+            Self::Function { name, .. } => {
+                (FUNCTION_IDS, PG_PROC.named(name).find(|row| Self::function(*row) == *self))
             }
             Self::Language(name) => (LANGUAGE_IDS, PG_LANGUAGE.named(name).next()),
         };
@@ -69,14 +54,22 @@ impl BuiltIn {
 
     /// The name.
     pub fn name(&self) -> &str {
-        let (Self::Function(name, _) | Self::Language(name)) = self;
+        let (Self::Function { name, .. } | Self::Language(name)) = self;
         name
+    }
+
+    /// The extension that the object belongs to.
+    pub fn extension(&self) -> Option<&str> {
+        match self {
+            Self::Function { extension, .. } => extension.as_deref(),
+            Self::Language(_) => None,
+        }
     }
 
     /// The object's kind in messages.
     pub const fn word(&self) -> &'static str {
         match self {
-            Self::Function(..) => "function",
+            Self::Function { .. } => "function",
             Self::Language(_) => "language",
         }
     }
@@ -84,7 +77,7 @@ impl BuiltIn {
     /// The sort whose privileges the object has. A language has those of a type.
     pub const fn sort(&self) -> Sort {
         match self {
-            Self::Function(..) => Sort::Routine,
+            Self::Function { .. } => Sort::Routine,
             Self::Language(_) => Sort::Type,
         }
     }

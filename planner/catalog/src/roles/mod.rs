@@ -3,7 +3,7 @@
 //! The first role is a built-in superuser, and has a row only once it has been changed. An object
 //! without a row belongs to that role and has PostgreSQL's default privileges.
 
-pub mod built_in;
+mod built_in;
 pub mod defaults;
 pub mod grants;
 pub mod hba;
@@ -17,7 +17,6 @@ use quorate_types::error::{SqlError, SqlState};
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
-use self::built_in::BuiltInGrants;
 use self::predefined::ROLES;
 use crate::extensions::record::ExtensionDef;
 use crate::ids::{ColumnId, ObjectId};
@@ -230,6 +229,31 @@ pub struct AccessDef {
     /// The comment on a sequence, a type, a collation or a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+}
+
+/// A built-in object with privileges. It is stored by name, as its oid may change with a release.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum BuiltIn {
+    /// A function.
+    Function {
+        /// The name.
+        name: String,
+        /// The oids of the types of its inputs.
+        inputs: Vec<u32>,
+        /// The extension, whose function may have the signature of one in `pg_catalog`.
+        extension: Option<String>,
+    },
+    /// A language.
+    Language(String),
+}
+
+/// The grants on a built-in object in one database.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct BuiltInGrants {
+    /// The object.
+    pub object: BuiltIn,
+    /// All grants on it.
+    pub grants: Vec<Grant>,
 }
 
 /// The part of a database that default privileges apply to.

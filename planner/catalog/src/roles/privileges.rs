@@ -4,8 +4,7 @@
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
-use super::built_in::BuiltIn;
-use super::{On, Rights, Sort, denied};
+use super::{BuiltIn, On, Rights, Sort, denied};
 use crate::ids::{ColumnId, ObjectId};
 use crate::names::is_temporary;
 use crate::routines::built_in::is_internal;

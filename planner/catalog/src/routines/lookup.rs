@@ -12,7 +12,7 @@ use quorate_types::{PgType, Simple};
 use sqlparser::ast::{ArrayElemTypeDef, DataType};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
-use crate::built_in::{PG_PROC, PG_TYPE, Row};
+use crate::built_in::{PG_PROC, PG_TYPE, Row, catalog_first};
 use crate::ids::{ColumnId, ObjectId};
 use crate::names::Names;
 use crate::names::objects::Objects;
@@ -280,7 +280,7 @@ impl RoutineName {
         });
         let has_inputs =
             |row: &Row| inputs.as_ref().is_none_or(|inputs| row.oids("proargtypes") == *inputs);
-        PG_PROC.named(name).filter(is_meant).filter(has_inputs).collect()
+        catalog_first(PG_PROC.named(name).filter(is_meant).filter(has_inputs).collect())
     }
 
     /// Whether Quorate has a scalar or set-returning function with the last part of the name.

@@ -44,6 +44,11 @@ pub(crate) fn rewrite(
     let mut row = catalog.access().row_of(catalog.database());
     row.extensions = catalog.extensions().cloned().collect();
     edit(&mut row.extensions);
+    // The privileges on an extension's functions go with its record.
+    let is_dropped = |name: &str| {
+        catalog.extension(name).is_some() && row.extensions.iter().all(|def| def.name != name)
+    };
+    row.built_in.retain(|entry| !entry.object.extension().is_some_and(is_dropped));
     if !catalog.extensions().eq(&row.extensions) {
         change.writes.push(codec::put_access(&row)?);
     }

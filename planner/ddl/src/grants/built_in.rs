@@ -1,7 +1,7 @@
 //! Finds the built-in functions and languages that a `GRANT` or `REVOKE` acts on.
 
 use quorate_catalog::built_in::{PG_LANGUAGE, PG_PROC, Row};
-use quorate_catalog::roles::built_in::BuiltIn;
+use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::routines::RoutineKind;
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::{CatalogChange, CatalogSnapshot};

@@ -1,9 +1,10 @@
 //! Changes the privileges and the owners of objects.
 
 use quorate_catalog::kv::WriteOp;
-use quorate_catalog::roles::built_in::BuiltInGrants;
 use quorate_catalog::roles::grants::{add_grant, take_grant};
-use quorate_catalog::roles::{Access, AccessDef, FIRST, Grant, On, RIGHTS, Rights, Sort, denied};
+use quorate_catalog::roles::{
+    Access, AccessDef, BuiltInGrants, FIRST, Grant, On, RIGHTS, Rights, Sort, denied,
+};
 use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::{self, Definition};

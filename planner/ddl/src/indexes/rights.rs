@@ -10,7 +10,7 @@ impl Needs<'_> {
         match op {
             IndexOp::Create(new) => {
                 self.owns(Sort::Table, &new.table);
-                self.creates_beside(&new.table);
+                self.creates_indexes(&new.table, new.only);
             }
             IndexOp::Rebuild { index, .. } => self.owns_index(index),
             IndexOp::Drop { names, .. } => names.iter().for_each(|name| self.owns_index(name)),

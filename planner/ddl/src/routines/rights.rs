@@ -1,8 +1,7 @@
 //! The rights that statements on routines need.
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::roles::built_in::BuiltIn;
-use quorate_catalog::roles::{On, not_owner};
+use quorate_catalog::roles::{BuiltIn, On, not_owner};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
 

@@ -13,6 +13,11 @@ use crate::constraints::foreign_keys::{NewForeignKey, truncated};
 use crate::rights::{Needs, Origin, Right};
 use crate::statement::DdlOp;
 
+/// Whether a column may lose its name, so that a later alteration can add another with it.
+fn frees_name(alteration: &Alteration) -> bool {
+    matches!(alteration, Alteration::DropColumn { .. } | Alteration::RenameColumn(..))
+}
+
 impl Needs<'_> {
     pub(crate) fn table(&mut self, op: &TableOp) {
         match op {
@@ -46,7 +51,22 @@ impl Needs<'_> {
                     _ => self.owns(Sort::Table, table),
                 }
                 self.alters_partitions(table, alterations);
-                alterations.iter().for_each(|alteration| self.alters(table, alteration));
+                let def = self.catalog.table(table);
+                let mut left = alterations.iter();
+                while let Some(alteration) = left.next() {
+                    match alteration {
+                        // The column is skipped with its constraints.
+                        Alteration::AddColumn { column, constraints, .. }
+                            if def.is_some_and(|def| def.column_named(&column.name).is_some())
+                                && !alterations.iter().any(frees_name) =>
+                        {
+                            left.by_ref().take(*constraints).for_each(drop);
+                        }
+                        _ => {
+                            self.alters(table, alteration, alterations.contains(&Alteration::Only))
+                        }
+                    }
+                }
                 let regrouped = BucketChange::of_alterations(self.catalog, table, alterations);
                 for member in regrouped.iter().flat_map(|change| &change.members) {
                     self.owns(Sort::Table, &member.name);
@@ -127,7 +147,7 @@ impl Needs<'_> {
         }
     }
 
-    fn alters(&mut self, table: &QualifiedName, alteration: &Alteration) {
+    fn alters(&mut self, table: &QualifiedName, alteration: &Alteration, is_only: bool) {
         match alteration {
             Alteration::Attach(parent, _) | Alteration::Detach(parent) => {
                 self.owns(Sort::Table, parent)
@@ -143,7 +163,7 @@ impl Needs<'_> {
             }
             Alteration::AddUnique(_)
             | Alteration::AddPrimaryKey(_)
-            | Alteration::AddExclusion(_) => self.creates_beside(table),
+            | Alteration::AddExclusion(_) => self.creates_indexes(table, is_only),
             Alteration::SetType(_, ty, _) => self.uses(ty),
             Alteration::SetSchema(schema) => self.creates(&table.with_schema(schema)),
             Alteration::Rename(_) => self.creates(table),
