@@ -315,8 +315,10 @@ async fn after_discard_all_a_session_is_like_a_new_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_database_is_a_boundary_for_types_collations_and_names() {
-    let [here, there] = [Database::create().await, Database::create().await];
-    let [here, there] = [session(&here).await, session(&there).await];
+    let database = Database::create().await;
+    let here = session(&database).await;
+    text(&here, "CREATE DATABASE far").await;
+    let there = session_in(&database, "far").await;
     text(&there, "CREATE TYPE plan AS ENUM ('secret')").await;
     let oid: u32 = text(&there, "SELECT 'plan'::regtype::oid").await.parse().expect("an oid");
     let shown = format!("SELECT format_type({oid}, NULL), {oid}::regtype::text");
@@ -331,13 +333,12 @@ async fn a_database_is_a_boundary_for_types_collations_and_names() {
     }
     text(&there, "CREATE ROLE far_owner CREATEDB; SELECT lo_create(5)").await;
     text(&there, "ALTER LARGE OBJECT 5 OWNER TO far_owner").await;
-    let name = text(&there, "SELECT current_database()").await;
     text(&there, "REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC").await;
-    text(&there, &format!("ALTER DATABASE {name} SET role = far_owner")).await;
+    text(&there, "ALTER DATABASE far SET role = far_owner").await;
     assert_eq!(refusal(&here, "DROP ROLE far_owner").await, "2BP01");
     text(&here, "SET ROLE far_owner").await;
     assert_eq!(refusal(&here, "CREATE DATABASE template1").await, "42P04");
     text(&here, "RESET ROLE").await;
-    text(&here, &format!("DROP DATABASE {name} WITH (FORCE)")).await;
+    text(&here, "DROP DATABASE far WITH (FORCE)").await;
     text(&here, "DROP ROLE far_owner").await;
 }
