@@ -1,6 +1,6 @@
 //! Finds the built-in functions and languages that a `GRANT` or `REVOKE` acts on.
 
-use quorate_catalog::built_in::{PG_LANGUAGE, PG_PROC, Row};
+use quorate_catalog::built_in::{PG_CAST, PG_LANGUAGE, PG_OPERATOR, PG_PROC, Row};
 use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::routines::RoutineKind;
 use quorate_catalog::routines::lookup::RoutineName;
@@ -62,6 +62,23 @@ fn functions(
         change.notices.push(built_in_notice(name));
     }
     Ok(rows.into_iter().map(BuiltIn::function).collect())
+}
+
+/// Refuses to take from `PUBLIC` a function of `pg_catalog` that an operator or a cast would still
+/// call. Those of extensions pass, because dumps revoke all of them.
+pub(super) fn check_revocable(object: &BuiltIn) -> SqlResult<()> {
+    let BuiltIn::Function { name, extension: None, .. } = object else { return Ok(()) };
+    let Some(function) = PG_PROC.named(name).find(|row| BuiltIn::function(*row) == *object) else {
+        return Ok(());
+    };
+    let calls = |row: Row, column: &str| row.number::<u32>(column) == function.oid();
+    if PG_OPERATOR.rows().any(|row| calls(row, "oprcode"))
+        || PG_CAST.rows().any(|row| calls(row, "castfunc"))
+    {
+        let what = format_args!("REVOKE on {name}, the function of an operator or a cast,");
+        return Err(SqlError::unsupported(what));
+    }
+    Ok(())
 }
 
 /// A language that Quorate lacks is skipped, so that a dump still loads.

@@ -120,6 +120,9 @@ impl AccessOp {
         }
         let mut row = catalog.access().row_of(catalog.database());
         for object in built_in::objects_of(catalog, on, *revoke, *issuer, change)? {
+            if *revoke && to.contains(&None) {
+                built_in::check_revocable(&object)?;
+            }
             let access = &catalog.access_with(&object);
             let mut def = access.row_of(On::Object(object.id()));
             let target =
