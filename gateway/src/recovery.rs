@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_kvclient::internal::write_all;
 use quorate_maintenance::backup::recovery_key;
+use quorate_planner::catalog::store::entries::database_of_entry;
 use quorate_planner::catalog::{CatalogSnapshot, SequenceDef, catalog_span};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{Span, WriteOp};
@@ -31,6 +32,12 @@ impl Gateway {
                 .chain(catalog.views().map(|view| view.id))
                 .chain(catalog.types().map(|def| def.id))
                 .chain(catalog.collations().map(|def| def.id))
+                .chain(
+                    catalog
+                        .all_listed()
+                        .map(|def| def.id)
+                        .filter(|id| database_of_entry(*id).is_none()),
+                )
                 .chain(catalog.routines().map(|routine| routine.id));
             let is_recovered = |keys: &Span| {
                 let meets = |span: &Span| span.end.is_empty() || keys.start < span.end;

@@ -111,6 +111,7 @@ features! {
     EarlyClears = 34, "freeing dropped storage at once";
     BuiltInRights = 35, "privileges on built-in functions and languages";
     DatabaseLocks = 35, "advisory locks of one database";
+    ListedDefinitions = 36, "rows for publications, event triggers, text search and extensions";
 }
 
 /// The format of the first release.

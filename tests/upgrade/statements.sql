@@ -282,7 +282,7 @@ CREATE TABLE halves (id int PRIMARY KEY, e halfvec(2))
 REVOKE EXECUTE ON FUNCTION pg_sleep_for(interval) FROM PUBLIC
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks ListedDefinitions
 CREATE INDEX ON plain USING brin (d)
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$

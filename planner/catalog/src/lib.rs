@@ -3,7 +3,7 @@
 //!
 //! Each kind of object has a module: [`tables`], [`indexes`], [`partitions`], [`views`],
 //! [`sequences`], [`types`], [`collations`], [`routines`], [`triggers`], [`policies`],
-//! [`schemas`], [`databases`] and [`roles`]. The other modules serve all kinds:
+//! [`listed`], [`schemas`], [`databases`] and [`roles`]. The other modules serve all kinds:
 //!
 //! * [`built_in`]: the types, functions and other objects that every database has.
 //! * [`store`]: the rows of the catalog, its snapshots and its changes.

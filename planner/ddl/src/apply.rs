@@ -45,7 +45,7 @@ impl DdlOp {
             Self::Sequence(op) => op.apply(catalog, ids, &mut change),
             Self::Type(op) => op.apply(catalog, ids, &mut change),
             Self::Collation(op) => op.apply(catalog, ids, &mut change),
-            Self::Extension(op) => op.apply(catalog, &mut change),
+            Self::Extension(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Listed(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Schema(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Routine(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
@@ -66,11 +66,9 @@ impl DdlOp {
         }
         change.notices.extend(self.deferral_warning().filter(|_| !change.writes.is_empty()));
         self.drop_dependents(catalog, &mut change)?;
-        if !self.is_of_all() && (self.cascades().is_some() || matches!(self, Self::Access(_))) {
-            listed::change::follow_drops(catalog, self.cascades() != Some(false), &mut change)?;
-        }
         if !self.is_of_all() {
             listed::publications::follow(catalog, self.cascades() == Some(true), &mut change)?;
+            extensions::change::forget_privileges(catalog, &mut change)?;
         }
         follow_row_types(self.field_effect(), catalog, &mut change)?;
         leave_altered_alone(catalog, &change)?;

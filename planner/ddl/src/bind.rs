@@ -15,7 +15,7 @@ use quorate_rows::plan::simplify;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use crate::listed::ListedAction;
+use crate::listed::{ListedAction, ListedOp};
 use crate::statement::DdlOp;
 use crate::tables::TableOp;
 use crate::texts;
@@ -141,13 +141,8 @@ impl DdlOp {
                 op.bind(build);
                 Ok(())
             }
-            Self::Listed(op) => {
-                op.bind(build.author);
-                match &mut op.action {
-                    ListedAction::Publish(change) => change
-                        .bind_filters(build.catalog, |sql, table| bind_filter(sql, table, build)),
-                    _ => Ok(()),
-                }
+            Self::Listed(ListedOp { action: ListedAction::Publish(change), .. }) => {
+                change.bind_filters(build.catalog, |sql, table| bind_filter(sql, table, build))
             }
             _ => Ok(()),
         }?;
@@ -176,9 +171,12 @@ fn bind_filter(sql: &mut String, table: &TableDef, build: &Build<'_>) -> SqlResu
         let message = format!("argument of PUBLICATION WHERE must be type boolean, not type {ty}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
+    let mut named = build.catalog.named_in(sql).into_iter();
     let detail = if bound.has_moments || condition.volatility() != Volatility::Immutable {
         "Mutable functions are not allowed."
-    } else if condition.contains(&is_of_a_user) || !build.catalog.named_in(sql).is_empty() {
+    } else if condition.contains(&is_of_a_user)
+        || named.any(|id| build.catalog.listed_by_id(id).is_none())
+    {
         "User-defined functions, types and collations are not allowed."
     } else {
         return Ok(());

@@ -19,6 +19,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use crate::collations::CollationOp;
+use crate::listed::{ListedAction, ListedOp};
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOp;
@@ -70,6 +71,9 @@ impl Search<'_> {
                 defined.or_else(|| self.dropped_rows_in(column.ty))
             }
             (_, Target::Object(id)) => self.gone.get(id).copied(),
+            (_, Target::Dictionary(_)) => {
+                self.before.objects_of(target).intersection(&self.gone).next().copied()
+            }
             (_, Target::Type(ty, _)) => self.dropped_rows_in(**ty),
             (_, Target::Text(sql, text)) => {
                 self.dropped_name_in(sql)?;
@@ -79,7 +83,7 @@ impl Search<'_> {
         }
     }
 
-    /// The first dropped object without which a view or a routine cannot exist.
+    /// The first dropped object without which a definition cannot exist.
     fn needed_by(&self, id: ObjectId, def: &impl Referrer) -> Option<(ObjectId, ObjectId)> {
         let mut needed = None;
         def.inspect(|part, target| {
@@ -90,8 +94,8 @@ impl Search<'_> {
         needed.filter(|_| !self.gone.contains(&id)).map(|needed| (id, needed))
     }
 
-    /// Drops the views, materialized views and routines that depend on dropped objects, at any
-    /// depth.
+    /// Drops the views, materialized views, routines and listed objects that depend on dropped
+    /// objects, at any depth.
     fn queries(&mut self, change: &mut CatalogChange) {
         let before = self.before;
         loop {
@@ -100,7 +104,8 @@ impl Search<'_> {
                 .linked_tables(Link::Materialized)
                 .filter_map(|def| self.needed_by(def.id, &**def));
             let routines = before.routines().filter_map(|def| self.needed_by(def.id, &**def));
-            let needing = Vec::from_iter(views.chain(stored).chain(routines));
+            let listed = before.listed().filter_map(|def| self.needed_by(def.id, def));
+            let needing = Vec::from_iter(views.chain(stored).chain(routines).chain(listed));
             if needing.is_empty() {
                 return;
             }
@@ -111,6 +116,9 @@ impl Search<'_> {
                     Some(table) => tables::change::remove(before, table, change),
                     None if before.routine_by_id(id).is_some() => {
                         change.writes.push(WriteOp::delete(codec::routine_key(id)));
+                    }
+                    None if before.listed_by_id(id).is_some() => {
+                        change.writes.push(WriteOp::delete(codec::listed_key(id)));
                     }
                     None => change.writes.push(WriteOp::delete(codec::view_key(id))),
                 }
@@ -271,6 +279,7 @@ impl DdlOp {
             | Self::Sequence(SequenceOp::Drop { cascade, .. })
             | Self::Routine(RoutineOp::Drop { cascade, .. })
             | Self::Collation(CollationOp::Drop { cascade, .. })
+            | Self::Listed(ListedOp { action: ListedAction::Drop { cascade, .. }, .. })
             | Self::Schema(SchemaOp::Drop { cascade, .. }) => Some(*cascade),
             Self::Type(TypeOp::Drop { mode, .. }) => Some(mode.cascade),
             // A column takes its sequence with it.

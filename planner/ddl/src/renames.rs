@@ -54,7 +54,8 @@ impl Affected {
                     affected.note_type(&def, before);
                     continue;
                 }
-                Some(Definition::Schema(_) | Definition::Collation(_)) | None => continue,
+                Some(Definition::Schema(_) | Definition::Collation(_) | Definition::Listed(_))
+                | None => continue,
             };
             let Some(known) = before.name_by_id(id) else { continue };
             let names = |all: &[ColumnDef]| -> Vec<_> {

@@ -41,7 +41,7 @@ pub enum DdlOp {
     Collation(CollationOp),
     /// A statement on extensions.
     Extension(ExtensionOp),
-    /// A statement on the objects that a database lists.
+    /// A statement on text search objects, event triggers or publications.
     Listed(ListedOp),
     /// `CREATE SCHEMA` and related statements
     Schema(SchemaOp),

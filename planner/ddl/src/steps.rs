@@ -1,12 +1,14 @@
 //! The changes of the catalog that no client asks for: the later phases of a statement, and
 //! maintenance. A step names its objects by id, and needs no rights.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_bind::SystemTables;
 use quorate_catalog::databases::DatabaseName;
 use quorate_catalog::databases::scopes::kept_in;
 use quorate_catalog::indexes::training::Training;
+use quorate_catalog::store::entry_writes;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, IndexId, KeptPlacement, ObjectId, Work};
 use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
@@ -47,6 +49,8 @@ pub enum Step {
     Convert(DatabaseName),
     /// The upgrade to format 24: default privileges go from roles to databases.
     MoveDefaults,
+    /// The upgrade to format 36: listed objects get rows of their own, with these ids.
+    ConvertEntries(Range<u64>),
     /// Places new storage ahead of its first row (rule I9).
     KeepPlacements(Vec<KeptPlacement>),
     /// Deletes the kept placements of these cleared storages, and those that tables have now.
@@ -105,6 +109,9 @@ impl Step {
             Self::Freeze(table) => work::set_frozen(catalog, *table, true, &mut change),
             Self::Thaw(table) => work::set_frozen(catalog, *table, false, &mut change),
             Self::MoveDefaults => grants::defaults::move_to_databases(catalog, &mut change),
+            Self::ConvertEntries(ids) => {
+                entry_writes::conversion(catalog, ids.clone()).map(|writes| change.writes = writes)
+            }
             Self::KeepPlacements(kept) => places::keep(catalog, kept, &mut change),
             Self::ForgetPlacements(cleared) => {
                 places::forget(catalog, cleared, &mut change);

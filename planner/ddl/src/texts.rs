@@ -126,7 +126,10 @@ pub(crate) fn new_texts(
             Definition::Type(def) => (def.id, def.texts()),
             Definition::View(view) => (view.id, vec![view.sql.clone()]),
             Definition::Routine(def) => (def.id, def.texts()),
-            Definition::Collation(_) | Definition::Sequence(_) | Definition::Schema(_) => continue,
+            Definition::Collation(_)
+            | Definition::Sequence(_)
+            | Definition::Schema(_)
+            | Definition::Listed(_) => continue,
         };
         let known = texts_of(before, id);
         all.extend(texts.into_iter().filter(|sql| !known.contains(sql)));

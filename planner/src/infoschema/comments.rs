@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::extensions::{AVAILABLE, Extension, PLPGSQL};
+use quorate_catalog::listed::ListedKind;
 use quorate_catalog::roles::On;
 use quorate_catalog::schemas::{PG_CATALOG, PG_CATALOG_OID, PUBLIC_OID};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId};
@@ -51,7 +52,7 @@ pub(super) fn pg_description(about: &About<'_>, out: &mut Relation) {
     } else if let Some(plpgsql) = Extension::named(PLPGSQL) {
         add(out, ("pg_extension", plpgsql.oid()), Some(plpgsql.comment));
     }
-    for def in catalog.listed() {
+    for def in catalog.listed().filter(|def| def.kind() != ListedKind::Extension) {
         add(out, (def.kind().table(), def.oid), def.comment.as_ref());
     }
     for def in catalog.collations() {

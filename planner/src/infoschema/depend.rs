@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_catalog::built_in::Row;
 use quorate_catalog::expressions::{may_contain, mentions};
-use quorate_catalog::listed::{Listed, ListedDef};
+use quorate_catalog::listed::ListedDef;
 use quorate_catalog::names::public_alone;
 use quorate_catalog::policies::PolicyDef;
 use quorate_catalog::references::{Part, Referrer, Target};
@@ -140,6 +140,13 @@ impl Dependencies<'_> {
                         by_column.insert((dependent, **id));
                     }
                     (Part::QueryKey, Target::Object(id)) => self.add_primary_key(dependent, **id),
+                    (_, Target::Dictionary(name)) => {
+                        self.add(
+                            dependent,
+                            Object("pg_ts_dict", catalog.dictionary_oid(name), 0),
+                            NORMAL,
+                        );
+                    }
                     // The callers know the oids of these types, which may be arrays.
                     (_, Target::Type(..)) => {}
                     _ => whole
@@ -152,6 +159,10 @@ impl Dependencies<'_> {
                 Some(def) => Object("pg_collation", def.collation().oid(), 0),
                 None if catalog.type_by_id(*id).is_some() => ty(id.oid()),
                 None if catalog.routine_by_id(*id).is_some() => Object("pg_proc", id.oid(), 0),
+                None if catalog.schema_by_id(*id).is_some() => Object("pg_namespace", id.oid(), 0),
+                None if let Some(def) = catalog.listed_by_id(*id) => {
+                    Object(def.kind().table(), def.oid, 0)
+                }
                 None => relation(*id),
             };
             // A routine may call itself, and its signature has been seen to.
@@ -339,18 +350,10 @@ impl Dependencies<'_> {
 
     fn listed(&mut self, def: &ListedDef) {
         let dependent = Object(def.kind().table(), def.oid, 0);
-        if let Listed::EventTrigger(trigger) = &def.body {
-            return self.add(dependent, Object("pg_proc", trigger.function.oid(), 0), NORMAL);
-        }
         if def.kind().has_schema() {
             self.add_schema(dependent, &def.name);
         }
-        if let Listed::Configuration(mapping) = &def.body {
-            for name in mapping.iter().flatten() {
-                let oid = self.about.catalog.dictionary_oid(name);
-                self.add(dependent, Object("pg_ts_dict", oid, 0), NORMAL);
-            }
-        }
+        self.add_references(def, |part| Vec::from_iter((part == Part::Whole).then_some(dependent)));
     }
 
     /// Adds an extension's members.
@@ -423,7 +426,7 @@ pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
     for def in catalog.collations() {
         all.add_schema(Object("pg_collation", def.collation().oid(), 0), &def.name);
     }
-    catalog.listed().iter().for_each(|def| all.listed(def));
+    catalog.listed().for_each(|def| all.listed(def));
     for (table, def) in policies::all(about) {
         all.policy(table, def);
     }

@@ -31,12 +31,12 @@ pub(super) fn installed<'a>(about: &About<'a>) -> Vec<Installed<'a>> {
     let used = uses::all(about.catalog);
     let of_database = |extension: &'static Extension| {
         let name = extension.name;
-        let def = catalog.extension(extension.name);
+        let def = catalog.extension(extension.name).map(|created| created.def);
         let schema = catalog.schema_oid(catalog.schema_of_extension(name));
         (def.is_some() || name == PLPGSQL || used.contains_key(name)).then(|| Installed {
             extension,
             schema: schema.filter(|_| name != PLPGSQL).unwrap_or(PG_CATALOG_OID),
-            owner: def.map_or(FIRST_ROLE, |def| role_oid(catalog.owner_of_extension(def))),
+            owner: def.map_or(FIRST_ROLE, |def| role_oid(catalog.owner_of_listed(def))),
             comment: def.map_or(Some(extension.comment), |def| def.comment.as_deref()),
         })
     };

@@ -49,6 +49,7 @@ fn object_of(about: &About<'_>, def: &AccessDef, home: ObjectId) -> Option<Objec
         On::Object(id) if catalog.type_by_id(id).is_some() => ("pg_type", id.oid()),
         On::Object(id) if catalog.routine_by_id(id).is_some() => ("pg_proc", id.oid()),
         On::Object(id) if catalog.schema_by_id(id).is_some() => ("pg_namespace", id.oid()),
+        On::Object(id) if let Some(def) = catalog.listed_by_id(id) => (def.kind().table(), def.oid),
         On::Object(id) => match catalog.collation_by_id(id) {
             Some(def) => ("pg_collation", def.collation().oid()),
             None => ("pg_class", catalog.name_by_id(id).map(|_| id.oid())?),

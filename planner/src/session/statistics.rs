@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::roles::{On, Rights, Sort};
+use quorate_catalog::routines::built_in::is_internal;
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, TableDef};
 use quorate_rows::statistics::usage::{Figure, TableUsage, Usage};
 use quorate_rows::statistics::{ColumnStatistics, Value};
@@ -79,7 +80,11 @@ pub(super) async fn databases(session: &SessionValues, view: &SystemTable) -> Ro
 /// The rows of `pg_stat_user_indexes`.
 pub(super) async fn index_usage(session: &SessionValues, view: &SystemTable) -> Rows {
     let sums = summed_usage(session).await;
-    let tables = session.names().0.tables().filter(|table| table.partitioning.is_none());
+    let tables = session
+        .names()
+        .0
+        .tables()
+        .filter(|table| table.partitioning.is_none() && !is_internal(&table.name));
     let indexes = tables.flat_map(|table| table.shown_indexes().map(move |index| (table, index)));
     rows(&Vec::from_iter(indexes), view, |(table, index), column| {
         let counts = sums.of(table.id).of_index(index.id);
@@ -101,7 +106,8 @@ pub(super) async fn index_usage(session: &SessionValues, view: &SystemTable) -> 
 /// The rows of `pg_stat_user_tables`.
 pub(super) async fn usage(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
     let sums = summed_usage(session).await;
-    let tables = session.names().0.tables().map(|table| (table, sums.of(table.id)));
+    let tables = session.names().0.tables().filter(|table| !is_internal(&table.name));
+    let tables = tables.map(|table| (table, sums.of(table.id)));
     Ok(rows(&Vec::from_iter(tables), view, |(table, usage), column| {
         let figure = match column {
             "relid" => return oid(Some(table.id.oid())),
@@ -155,9 +161,8 @@ fn may_read(
 pub(super) fn all(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
     let catalog = session.names().0;
     let mut all = Vec::new();
-    for table in
-        catalog.tables().filter(|table| !catalog.has_row_security(table, session.context.role))
-    {
+    let tables = catalog.tables().filter(|table| !is_internal(&table.name));
+    for table in tables.filter(|table| !catalog.has_row_security(table, session.context.role)) {
         let known = session.statistics.as_ref().and_then(|statistics| statistics.of(table));
         let Some(known) = known.filter(|statistics| statistics.rows > 0.0) else { continue };
         let shown = subjects(table)

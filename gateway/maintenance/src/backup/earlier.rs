@@ -12,6 +12,7 @@ use quorate_planner::catalog::databases::selection::with_partitions;
 use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::sequences::decode_state;
 use quorate_planner::catalog::store::codec::{self, Definition};
+use quorate_planner::catalog::store::entries::database_of_entry;
 use quorate_planner::catalog::{
     CatalogSnapshot, SequenceState, TableDef, catalog_span, decode_catalog,
 };
@@ -115,9 +116,11 @@ impl CatalogHistory {
                 kept.iter().map(codec::put_table).chain(others.writes()?.into_iter().map(Ok))
             {
                 let WriteOp { key, value, .. } = write?;
-                now.extend(
-                    value.filter(|_| catalog_span().contains(&key)).map(|value| (key, value)),
-                );
+                // An entry of an earlier format has no row.
+                let id = codec::object_in(&key).or_else(|| codec::rights_in(&key));
+                let is_row =
+                    catalog_span().contains(&key) && id.and_then(database_of_entry).is_none();
+                now.extend(value.filter(|_| is_row).map(|value| (key, value)));
             }
             let keys: BTreeSet<&Bytes> = before.keys().chain(now.keys()).collect();
             let changed = keys.into_iter().filter(|key| before.get(*key) != now.get(*key));

@@ -96,6 +96,8 @@ fn is_of_session(write: WriteOp) -> Result<bool, SqlError> {
         Some(Definition::View(def)) => is_temporary(def.name.schema()),
         Some(Definition::Routine(def)) => is_temporary(def.name.schema()),
         Some(Definition::Schema(def)) => is_temporary(&def.name.local),
-        Some(Definition::Type(_) | Definition::Collation(_)) | None => false,
+        Some(Definition::Type(_) | Definition::Collation(_) | Definition::Listed(_)) | None => {
+            false
+        }
     })
 }

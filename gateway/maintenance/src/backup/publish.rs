@@ -5,10 +5,12 @@ use std::sync::Arc;
 use quorate_kvclient::Txn;
 use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::catalog::store::codec;
+use quorate_planner::catalog::store::entry_writes::as_entries;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 use quorate_planner::names::QualifiedName;
+use quorate_proto::Feature;
 use quorate_services::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
 use quorate_services::schema::reading::{check_writes, read};
 
@@ -83,6 +85,9 @@ impl Restores {
         let put = |table: &TableDef| codec::put_table(&TableDef { storage_since, ..table.clone() });
         let mut writes = tables.iter().map(put).collect::<Result<Vec<_>, _>>()?;
         writes.extend(others.writes()?);
+        let has_format =
+            others.listed.is_empty() || self.cluster.has(Feature::ListedDefinitions).await?;
+        as_entries(&catalog, has_format, &mut writes)?;
         check_writes(&catalog, &writes)?;
         writes.into_iter().try_for_each(|write| txn.write(write))?;
         let version = catalog.version() + 1;

@@ -365,12 +365,19 @@ impl SchemaChanger {
             if matches!(operation.op(), Some(DdlOp::Role(_))) { IDS_PER_CHANGE } else { 0 };
         let keeps_placements = catalog.linked(Link::Placed).next().is_some()
             && self.cluster.has(Feature::KeptPlacements).await?;
+        let has_listed_rows = match operation.op() {
+            Some(DdlOp::Listed(_) | DdlOp::Extension(_)) => {
+                self.cluster.has(Feature::ListedDefinitions).await?
+            }
+            _ => self.cluster.is_known_to_have(Feature::ListedDefinitions),
+        };
         let (change, inputs) = loop {
             let first_id = match count {
                 0 => FIRST_UNUSED_ID,
                 _ => self.cluster.allocate_storage_ids(count).await?,
             };
-            let inputs = Inputs { first_id, now: self.kv.clock().now(), keeps_placements };
+            let inputs =
+                Inputs { first_id, now: self.kv.clock().now(), keeps_placements, has_listed_rows };
             let (change, used) = operation.apply(catalog, inputs)?;
             if used <= count || change.writes.is_empty() {
                 break (change, inputs);

@@ -16,6 +16,7 @@ use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::roles::defaults::id_of;
 use quorate_planner::catalog::store::change::after;
 use quorate_planner::catalog::store::codec;
+use quorate_planner::catalog::store::entry_writes::as_entries;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, IndexId, KeptPlacement, ObjectId, SequenceState, TableDef,
     sharding,
@@ -25,6 +26,7 @@ use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::stored_rows::backfill::Backfill;
 use quorate_planner::stored_rows::renumbered::Renumbered;
+use quorate_proto::Feature;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
@@ -127,7 +129,8 @@ impl SchemaChanger {
             TableDef { id: id.unmarked(), storage_since, ..table.clone().copied_to(id) }
         };
         let mut tables: Vec<TableDef> = before.iter().map(new).collect();
-        let created = Arc::new(after(whole, creation)?).of(&Some(to.into()));
+        let with_database = Arc::new(after(whole, creation)?);
+        let created = with_database.of(&Some(to.into()));
         let mut renumbering = Renumbering::default();
         renumbering.objects.extend(before.iter().zip(&tables).map(|(old, new)| (old.id, new.id)));
         renumbering.objects.insert(template_id, id_of(created.database()));
@@ -153,7 +156,10 @@ impl SchemaChanger {
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }
-        let writes = kept_in(&Some(Arc::from(to)), definitions)?;
+        let mut writes = kept_in(&Some(Arc::from(to)), definitions)?;
+        let has_format =
+            others.listed.is_empty() || self.cluster.has(Feature::ListedDefinitions).await?;
+        as_entries(&with_database, has_format, &mut writes)?;
         self.copy_rows(txn, (&before, &tables), &copy, &oids).await?;
         Ok(Copied::Done(writes))
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::databases::scopes::kept_in;
 use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::store::entry_writes::as_entries;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_planner::ddl::grants::change::settle;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Step};
@@ -33,6 +34,8 @@ pub(super) struct Inputs {
     pub now: Timestamp,
     /// Whether storage that loses its table keeps its placement (rule I9).
     pub keeps_placements: bool,
+    /// Whether a new listed object gets a row of its own.
+    pub has_listed_rows: bool,
 }
 
 impl Operation {
@@ -93,6 +96,7 @@ impl Operation {
         if inputs.keeps_placements {
             change.keep_placements(catalog)?;
         }
+        as_entries(catalog, inputs.has_listed_rows, &mut change.writes)?;
         change.writes = kept_in(catalog.home(), change.writes)?;
         Ok((change, used))
     }

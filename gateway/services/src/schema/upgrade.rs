@@ -49,6 +49,11 @@ fn is_pending(catalog: &CatalogSnapshot, failed: &BTreeSet<(ObjectId, IndexId)>)
         || indexes.any(|(table, index)| index.stale && !failed.contains(&(table, index.id)))
 }
 
+/// Whether listed objects are stored as before format 36.
+fn has_entries(catalog: &CatalogSnapshot) -> bool {
+    catalog.databases_with_entries().next().is_some()
+}
+
 /// Logs each grant that permits writes to a view, which releases before 0.1.0 refused.
 fn log_widened_grants(whole: &Arc<CatalogSnapshot>) {
     let writes = [Rights::INSERT, Rights::UPDATE, Rights::DELETE];
@@ -103,6 +108,13 @@ impl SchemaChanger {
             && self.cluster.has(Feature::DatabaseDefaults).await?
         {
             self.take_step(Step::MoveDefaults).await?;
+        }
+        if has_entries(&self.catalog.current())
+            && self.cluster.has(Feature::ListedDefinitions).await?
+        {
+            let count = self.catalog.refresh().await?.all_listed().count() as u64 + 1;
+            let first = self.cluster.allocate_ids(count).await?;
+            self.take_step(Step::ConvertEntries(first..first + count)).await?;
         }
         if !is_pending(&self.catalog.current(), &failed)
             || !self.cluster.has(Feature::ResolvedDefinitions).await?
@@ -186,6 +198,8 @@ impl SchemaChanger {
                 && self.cluster.will_have(Feature::ResolvedDefinitions).await
                 || self.catalog.current().has_defaults_of_roles()
                     && self.cluster.will_have(Feature::DatabaseDefaults).await
+                || has_entries(&self.catalog.current())
+                    && self.cluster.will_have(Feature::ListedDefinitions).await
             {
                 let changer = self.clone();
                 // It goes on if the session stops waiting.

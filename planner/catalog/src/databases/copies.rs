@@ -1,21 +1,25 @@
 //! The objects other than tables that a backup or a copy of a database carries: schemas, types,
-//! sequences, views and routines. [`super::selection`] chooses some, and `counterparts` gives
-//! them new ids.
+//! sequences, views, routines and listed objects. [`super::selection`] chooses some, and
+//! `counterparts` gives them new ids.
 
 use quorate_types::error::SqlError;
 use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::collations::CollationDef;
+use crate::ids::ObjectId;
 use crate::kv::WriteOp;
+use crate::listed::ListedDef;
 use crate::names::is_temporary;
-use crate::roles::{AccessDef, FIRST, RoleDef, SystemSettings};
+use crate::roles::defaults::id_of;
+use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings, predefined};
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
 use crate::sequences::{SequenceDef, SequenceState};
 use crate::store::change::{CatalogChange, after};
 use crate::store::codec;
 use crate::store::codec::Definition;
+use crate::store::entries::database_of_entry;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::store::type_rows::TypeRow;
 use crate::tables::TableDef;
@@ -55,6 +59,8 @@ pub struct Definitions {
     pub system: SystemSettings,
     /// Functions and procedures, from cluster format 18 on.
     pub routines: Vec<RoutineDef>,
+    /// Listed objects, including those that are stored as entries.
+    pub listed: Vec<ListedDef>,
 }
 
 /// The form of [`Definitions`] in a backup.
@@ -74,6 +80,46 @@ struct Stored {
     system: SystemSettings,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     routines: Vec<RoutineDef>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    listed: Vec<ListedDef>,
+}
+
+/// Puts the definitions that were entries back into the rows of their databases, so that earlier
+/// releases can restore them.
+fn store_entries(listed: &mut Vec<ListedDef>, access: &mut Vec<AccessDef>) {
+    listed.retain(|def| {
+        let Some(database) = database_of_entry(def.id) else { return true };
+        let place = access.iter().position(|row| row.on == On::Object(def.id));
+        let owner = place.map_or(FIRST, |place| access.remove(place).owner);
+        let row = access.iter_mut().find(|row| row.on == On::Database(database));
+        row.into_iter().for_each(|row| row.add_entry(def, owner));
+        false
+    });
+}
+
+impl Stored {
+    /// Turns the entries in the rows of databases into definitions.
+    fn load_entries(&mut self) {
+        let is_role = |id| {
+            id == FIRST
+                || predefined::oid(id).is_some()
+                || self.roles.iter().any(|role| role.id == id)
+        };
+        let mut owners = Vec::new();
+        for row in self.access.iter_mut().filter(|row| row.has_entries()) {
+            let public = self.schemas.iter().find(|def| def.id == id_of(row.on));
+            let database = public.and_then(|def| def.name.database.as_deref());
+            if database.is_some() || id_of(row.on) == ObjectId(0) {
+                for (def, owner) in row.entries(database, is_role) {
+                    self.listed.push(def);
+                    owners.push(owner);
+                }
+            }
+            *row = row.without_entries();
+        }
+        self.access.extend(owners);
+        self.access.sort_by_key(|row| row.on);
+    }
 }
 
 impl From<Definitions> for Stored {
@@ -85,21 +131,33 @@ impl From<Definitions> for Stored {
             views,
             schemas,
             roles,
-            access,
+            mut access,
             system,
             routines,
+            mut listed,
         } = definitions;
+        store_entries(&mut listed, &mut access);
         let collations = collations.into_iter().map(TypeRow::from);
         let mut types = Vec::from_iter(types.into_iter().map(TypeRow::from).chain(collations));
         types.sort_by_key(|row| row.id);
-        Self { types, sequences, views, schemas, roles, access, system, routines }
+        Self { types, sequences, views, schemas, roles, access, system, routines, listed }
     }
 }
 
 impl From<Stored> for Definitions {
-    fn from(stored: Stored) -> Self {
-        let Stored { types: rows, sequences, views, schemas, roles, access, system, routines } =
-            stored;
+    fn from(mut stored: Stored) -> Self {
+        stored.load_entries();
+        let Stored {
+            types: rows,
+            sequences,
+            views,
+            schemas,
+            roles,
+            access,
+            system,
+            routines,
+            listed,
+        } = stored;
         let mut types = Vec::new();
         let mut collations = Vec::new();
         for row in rows {
@@ -109,7 +167,18 @@ impl From<Stored> for Definitions {
                 _ => {}
             }
         }
-        Self { types, collations, sequences, views, schemas, roles, access, system, routines }
+        Self {
+            types,
+            collations,
+            sequences,
+            views,
+            schemas,
+            roles,
+            access,
+            system,
+            routines,
+            listed,
+        }
     }
 }
 
@@ -130,13 +199,25 @@ impl Definitions {
         let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
         let roles = catalog.access().roles().filter(|role| role.id != FIRST);
         let roles = roles.map(|role| RoleDef::clone(role)).collect();
-        let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
+        let access = catalog.access().objects().map(|def| def.without_entries()).collect();
+        let listed = catalog.all_listed().cloned().collect();
         let system = catalog.access().system.clone();
         let routines = catalog.routines().filter(|def| kept(&def.name));
         let routines = routines.map(|def| RoutineDef::clone(def)).collect();
         let collations = catalog.collations().filter(|def| kept(&def.name));
         let collations = collations.map(|def| CollationDef::clone(def)).collect();
-        Self { types, collations, sequences, views, schemas, roles, access, system, routines }
+        Self {
+            types,
+            collations,
+            sequences,
+            views,
+            schemas,
+            roles,
+            access,
+            system,
+            routines,
+            listed,
+        }
     }
 
     /// Whether there are no definitions.
@@ -185,6 +266,9 @@ impl Definitions {
         }
         for def in &self.routines {
             writes.push(codec::put_routine(def)?);
+        }
+        for def in &self.listed {
+            writes.push(codec::put_listed(def)?);
         }
         for role in &self.roles {
             writes.push(codec::put_role(role)?);

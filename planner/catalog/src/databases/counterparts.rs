@@ -7,6 +7,7 @@ use quorate_types::error::{SqlError, SqlState};
 use super::copies::Definitions;
 use crate::collations::CollationDef;
 use crate::ids::ObjectId;
+use crate::listed::{ListedDef, ListedKind};
 use crate::references::renumbering::Renumbering;
 use crate::roles::predefined::ROLES;
 use crate::roles::{AccessDef, FIRST, On, RoleDef};
@@ -175,8 +176,27 @@ impl Copier<'_> {
         Ok(())
     }
 
+    /// Copies the listed objects whose names are free. Each keeps its oid if that is free too.
+    fn listed(&mut self, listed: &[ListedDef]) {
+        for mut copy in listed.iter().cloned() {
+            let is_there = self.target.listed_named(copy.kind(), &copy.name).is_some();
+            if is_there || !self.renumbering.apply(&mut copy) {
+                continue;
+            }
+            let has_oid_of = |copy: &ListedDef| {
+                let mut all = self.target.all_listed().chain(&self.new.listed);
+                all.any(|def| def.oid == copy.oid && def.name.database() == copy.name.database())
+            };
+            while copy.kind() != ListedKind::Extension && has_oid_of(&copy) {
+                copy.oid += 1;
+            }
+            self.renumber(&mut copy.id);
+            self.new.listed.push(copy);
+        }
+    }
+
     /// Copies the owner and the privileges of an object, unless the target has its own. A database
-    /// also gains each entry of its lists that it lacks, such as settings and extensions.
+    /// also gains each entry of its lists that it lacks, such as settings.
     fn access(&mut self, def: &AccessDef) {
         let mut copy = def.clone();
         if !self.renumbering.apply(&mut copy) {
@@ -192,8 +212,6 @@ impl Copier<'_> {
             known.settings.iter().all(|old| (old.role, &old.name) != (new.role, &new.name))
         });
         copy.defaults.retain(|new| !known.defaults.iter().any(|old| old.is_for_same(new)));
-        copy.extensions.retain(|new| known.extensions.iter().all(|old| old.name != new.name));
-        copy.listed.retain(|new| !known.listed.iter().any(|old| old.is(new.kind(), &new.name)));
         copy.built_in.retain(|new| known.built_in.iter().all(|old| old.object != new.object));
         let mut merged = known.clone();
         let is_new = self.new.schemas.iter().any(|public| On::Database(public.id) == copy.on);
@@ -205,14 +223,7 @@ impl Copier<'_> {
         merged.comment = merged.comment.or(copy.comment.filter(|_| is_first));
         merged.settings.extend(copy.settings);
         merged.defaults.extend(copy.defaults);
-        merged.extensions.extend(copy.extensions);
         merged.built_in.extend(copy.built_in);
-        for mut def in copy.listed {
-            while merged.listed.iter().any(|old| old.oid == def.oid) {
-                def.oid += 1;
-            }
-            merged.listed.push(def);
-        }
         self.new.access.extend((merged != known).then_some(merged));
     }
 }
@@ -253,6 +264,12 @@ impl Definitions {
             let message = format!("type \"{}\" already exists", def.name);
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
+        if let Some(def) =
+            self.listed.iter().find(|def| catalog.listed_named(def.kind(), &def.name).is_some())
+        {
+            let message = format!("{} already exists", def.described());
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
         let sequences = self.sequences.iter().map(|sequence| &sequence.definition.name);
         let mut names = sequences.chain(self.views.iter().map(|view| &view.name));
         match names.find(|name| catalog.is_taken(name)) {
@@ -270,7 +287,7 @@ impl Definitions {
         let others = self.sequences.len() + self.views.len() + self.schemas.len();
         let others =
             others + self.roles.len() + self.routines.len() + self.collations.len() + policies;
-        (self.types.len() * 2 + others) as u64
+        (self.types.len() * 2 + self.listed.len() + others) as u64
     }
 
     /// The definitions that a catalog needs for a copy, with new ids from `first` on. `renumbering`
@@ -299,7 +316,10 @@ impl Definitions {
         let mut views = self.views.clone();
         views.iter_mut().for_each(|view| copier.renumber(&mut view.id));
         copier.routines(&self.routines)?;
+        copier.listed(&self.listed);
         self.access.iter().for_each(|def| copier.access(def));
+        // The values that name a listed object stay as they are, like its oid.
+        self.listed.iter().for_each(|def| _ = copier.renumbering.objects.remove(&def.id));
         for policy in tables.iter_mut().flat_map(|table| &mut table.rules.policies) {
             policy.id = copier.next_id();
         }

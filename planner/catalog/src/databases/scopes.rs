@@ -15,6 +15,7 @@ use super::{DatabaseName, MAIN, missing};
 use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::kv::WriteOp;
+use crate::listed::ListedDef;
 use crate::roles::On;
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
@@ -41,6 +42,7 @@ fn with_database(mut definition: Definition, database: Option<&str>) -> Definiti
         | Definition::Collation(CollationDef { name, .. })
         | Definition::Sequence(SequenceDef { name, .. })
         | Definition::View(ViewDef { name, .. })
+        | Definition::Listed(ListedDef { name, .. })
         | Definition::Routine(RoutineDef { name, .. }) => rename(name),
         Definition::Schema(def) => def.name.database = database.map(str::to_owned),
     }

@@ -7,6 +7,7 @@ use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 use super::copies::{Definitions, SequenceBackup};
 use crate::expressions::{may_contain, mentions};
 use crate::ids::ObjectId;
+use crate::listed::{ListedDef, ListedKind};
 use crate::references::{Part, Referrer, Target};
 use crate::roles::{AccessDef, Attributes, FIRST, On, SystemSettings};
 use crate::routines::built_in::LARGE_OBJECTS;
@@ -67,6 +68,7 @@ impl Definitions {
         let others = types.chain(sequences).chain(self.views.iter().map(|view| &view.name));
         let others = others.chain(self.routines.iter().map(|def| &def.name));
         let others = others.chain(self.collations.iter().map(|def| &def.name));
+        let others = others.chain(self.listed.iter().map(|def| &def.name));
         let names: Vec<&QualifiedName> =
             tables.iter().map(|table| &table.name).chain(others).collect();
         self.schemas.retain(|def| names.iter().any(|name| *name.parent() == def.name));
@@ -76,6 +78,7 @@ impl Definitions {
         let routines = self.routines.iter().map(|def| def.id);
         there.extend(types.chain(sequences).chain(schemas).chain(routines));
         there.extend(self.collations.iter().map(|def| def.id));
+        there.extend(self.listed.iter().map(|def| def.id));
         self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
         self.keep_named_roles(tables);
     }
@@ -95,6 +98,7 @@ impl Definitions {
         self.sequences.retain_mut(|backup| keep(backup.definition.id, &mut backup.definition.name));
         self.views.retain_mut(|def| keep(def.id, &mut def.name));
         self.routines.retain_mut(|def| keep(def.id, &mut def.name));
+        self.listed.retain_mut(|def| keep(def.id, &mut def.name));
         self.schemas.retain_mut(|def| {
             let is_kept = def.name.database.as_deref() == homes.0;
             def.name.database = homes.1.map(str::to_owned);
@@ -156,6 +160,7 @@ impl Definitions {
         self.collations.retain(|def| is_there(&def.name));
         self.sequences.retain(|sequence| is_there(&sequence.definition.name));
         self.routines.retain(|def| is_there(&def.name));
+        self.listed.retain(|def| is_there(&def.name));
     }
 
     /// Drops the views that read none of these tables, unless a view that does reads them.
@@ -189,8 +194,8 @@ impl Definitions {
         }
     }
 
-    /// Keeps only the types, sequences and routines that the tables and the views may need, at any
-    /// depth. A routine that takes or returns rows of other relations than `there` cannot be kept.
+    /// Keeps only the objects that the tables and the views may need, at any depth.
+    /// A routine that takes or returns rows of other relations than `there` cannot be kept.
     fn keep_needed_by(&mut self, tables: &[&TableDef], there: &[ObjectId]) {
         let is_relation_elsewhere = |id: &ObjectId| {
             !there.contains(id)
@@ -224,11 +229,14 @@ impl Definitions {
                         .filter(|def| def.id == id)
                         .flat_map(|def| self.needed_by(def)),
                 );
+                let listed = self.listed.iter().filter(|def| def.id == id);
+                open.extend(listed.flat_map(|def| self.needed_by(def)));
             }
         }
         self.types.retain(|def| needed.contains(&def.id));
         self.collations.retain(|def| needed.contains(&def.id));
         self.routines.retain(|def| needed.contains(&def.id));
+        self.listed.retain(|def| needed.contains(&def.id));
         self.sequences.retain(|SequenceBackup { definition, .. }| {
             let owns = |table: &&TableDef| definition.owner.is_some_and(|(of, _)| of == table.id);
             needed.contains(&definition.id) || tables.iter().any(owns)
@@ -242,6 +250,12 @@ impl Definitions {
         def.inspect(|_, target| match target {
             Target::Object(id) => needed.push(**id),
             Target::Role(_) => {}
+            Target::Dictionary(name) => {
+                let is_meant = |def: &&ListedDef| {
+                    def.kind() == ListedKind::Dictionary && def.name.without_database() == **name
+                };
+                needed.extend(self.listed.iter().filter(is_meant).map(|def| def.id));
+            }
             Target::Type(ty, domain) => {
                 let types = self.types.iter().filter(|def| def.is_used_by(**ty, domain.as_deref()));
                 needed.extend(types.map(|def| def.id));
@@ -254,6 +268,9 @@ impl Definitions {
                     self.routines.iter().filter(|def| may_contain(sql, def.name.local()));
                 needed.extend(routines.map(|def| def.id));
                 for sql in text.binding_pieces(sql) {
+                    needed.extend(
+                        self.listed.iter().filter(|def| def.is_named_in(sql)).map(|def| def.id),
+                    );
                     let types = self.types.iter().filter(|def| mentions(sql, &def.name));
                     let collations = self.collations.iter().filter(|def| mentions(sql, &def.name));
                     needed.extend(collations.map(|def| def.id));

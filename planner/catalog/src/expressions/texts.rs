@@ -83,14 +83,15 @@ impl CatalogSnapshot {
             && !self.routines().any(|def| def.lacks_form())
     }
 
-    /// The name of an object in a schema.
+    /// The name of an object other than a schema.
     pub fn name_by_id(&self, id: ObjectId) -> Option<&QualifiedName> {
         let table = self.table_by_id(id).map(|def| &def.name);
         let name = table.or_else(|| Some(&self.view_by_id(id)?.name));
         let name = name.or_else(|| Some(&self.sequence_by_id(id)?.name));
         let name = name.or_else(|| Some(&self.routine_by_id(id)?.name));
         let name = name.or_else(|| Some(&self.collation_by_id(id)?.name));
-        name.or_else(|| Some(&self.type_by_id(id)?.name))
+        let name = name.or_else(|| Some(&self.type_by_id(id)?.name));
+        name.or_else(|| Some(&self.listed_by_id(id)?.name))
     }
 
     /// This catalog's version of a type, which may have other labels or another name elsewhere.
@@ -121,9 +122,9 @@ impl CatalogSnapshot {
         self.table_by_id(id).map(of_table).or_else(of_view).unwrap_or_default()
     }
 
-    /// The types, relations and routines that a stored expression or query names.
+    /// The objects that a stored expression or query names.
     pub fn named_in(&self, sql: &str) -> BTreeSet<ObjectId> {
-        let mut found = BTreeSet::new();
+        let mut found = BTreeSet::from_iter(self.configurations_in(sql).map(|def| def.id));
         let mut note = |kind, parts: &mut Vec<String>| {
             let name = match parts.as_slice() {
                 [.., schema, name] => QualifiedName::new(schema, name),
@@ -149,6 +150,9 @@ impl CatalogSnapshot {
     pub fn described(&self, id: ObjectId) -> String {
         if let Some(def) = self.routine_by_id(id) {
             return def.described(self);
+        }
+        if let Some(def) = self.listed_by_id(id) {
+            return def.described();
         }
         let kind = match self.table_by_id(id) {
             Some(table) if table.materialized.is_some() => "materialized view",

@@ -2,16 +2,16 @@
 //! `CREATE EXTENSION` records that a database has one, and the schema in which it is listed.
 //! An extension without a record counts as being in `public`.
 
-pub(crate) mod record;
+pub(crate) mod home;
 
 use quorate_functions::REGISTRY;
 use quorate_functions::resolve::postgres;
 use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::simple::is_of_extension;
 
-pub use self::record::{ExtensionDef, Home};
+pub use self::home::Home;
 use crate::built_in::{PG_PROC, PG_TYPE, Row};
-use crate::ids::ObjectId;
+use crate::listed::{Listed, ListedDef};
 use crate::schemas::PG_CATALOG;
 use crate::store::snapshot::CatalogSnapshot;
 
@@ -27,6 +27,15 @@ pub struct Extension {
     pub version: &'static str,
     /// The comment that it starts with.
     pub comment: &'static str,
+}
+
+/// What `CREATE EXTENSION` has recorded in a database.
+#[derive(Debug, Clone, Copy)]
+pub struct Created<'a> {
+    /// The definition.
+    pub def: &'a ListedDef,
+    /// The schema of the members.
+    pub home: Home,
 }
 
 const fn extension(name: &'static str, version: &'static str, comment: &'static str) -> Extension {
@@ -105,21 +114,17 @@ impl CatalogSnapshot {
 
     /// The extensions that were created in the database. An older release leaves the record of one
     /// when it drops its schema.
-    pub fn extensions(&self) -> impl Iterator<Item = &ExtensionDef> {
-        let all = self.access().of(self.database()).into_iter().flat_map(|def| &def.extensions);
-        all.filter(|def| self.name_of_home(def.home).is_some())
+    pub fn extensions(&self) -> impl Iterator<Item = Created<'_>> {
+        let all = self.listed().filter_map(|def| match def.body {
+            Listed::Extension(home) => Some(Created { def, home }),
+            _ => None,
+        });
+        all.filter(|created| self.name_of_home(created.home).is_some())
     }
 
     /// The record of an extension.
-    pub fn extension(&self, name: &str) -> Option<&ExtensionDef> {
-        self.extensions().find(|def| def.name == name)
-    }
-
-    /// The role that owns an extension.
-    pub fn owner_of_extension(&self, def: &ExtensionDef) -> ObjectId {
-        let access = self.access();
-        let creator = def.owner.filter(|role| access.role(*role).is_some());
-        creator.unwrap_or_else(|| access.owner(self.database()))
+    pub fn extension(&self, name: &str) -> Option<Created<'_>> {
+        self.extensions().find(|created| created.def.name.local() == name)
     }
 
     /// The schema that the names of an extension's objects are written with.

@@ -67,6 +67,7 @@ impl<'c> Needs<'c> {
             RowChange::Object(_, Some(Object::View(view))) => self.view(view),
             RowChange::Object(_, Some(Object::Schema(schema))) => self.schema(schema),
             RowChange::Object(_, Some(Object::Routine(routine))) => self.routine(routine),
+            RowChange::Object(_, Some(Object::Listed(def))) => self.listed(def),
             RowChange::Role(_, Some(role)) => self.role(role),
             RowChange::Rights(_, Some(access)) => self.access(access),
             RowChange::Placement(_, Some(_)) => self.add(Feature::KeptPlacements),

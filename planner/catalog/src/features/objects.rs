@@ -4,7 +4,8 @@ use quorate_types::pseudo::Pseudo;
 
 use super::{Feature, Needs};
 use crate::collations::CollationDef;
-use crate::extensions::{ExtensionDef, Home};
+use crate::extensions::Home;
+use crate::listed::entry::{Entry, ExtensionEntry};
 use crate::listed::{Listed, ListedDef};
 use crate::roles::{
     AccessDef, Attributes, DatabaseSetting, DefaultGrant, DefaultPrivileges, Grant, Membership, On,
@@ -137,6 +138,17 @@ impl Needs<'_> {
         }
     }
 
+    pub(super) fn listed(&mut self, def: &ListedDef) {
+        let ListedDef { id: _, oid: _, name: _, comment: _, body } = def;
+        match body {
+            Listed::Configuration(_)
+            | Listed::Dictionary(..)
+            | Listed::EventTrigger(_)
+            | Listed::Publication(_)
+            | Listed::Extension(_) => self.add(Feature::ListedDefinitions),
+        }
+    }
+
     pub(super) fn role(&mut self, role: &RoleDef) {
         #[rustfmt::skip]
         let RoleDef {
@@ -188,16 +200,17 @@ impl Needs<'_> {
             let (Scope::Database | Scope::Public | Scope::Schema(_)) = scope;
             self.add(Feature::DatabaseDefaults);
         }
-        for ListedDef { oid: _, name: _, owner: _, comment: _, body } in listed {
+        for Entry { oid: _, name: _, owner: _, comment: _, body } in listed {
             self.add(match body {
                 Listed::Configuration(_) | Listed::Dictionary(..) => Feature::TextSearch,
                 Listed::EventTrigger(_) => Feature::EventTriggers,
                 Listed::Publication(_) => Feature::Replication,
+                Listed::Extension(_) => Feature::ListedDefinitions,
             });
         }
         self.add_if(!built_in.is_empty(), Feature::BuiltInRights);
         // An older release may drop the record, which leaves the extension in `public`.
-        for ExtensionDef { name: _, home, owner: _, comment: _ } in extensions {
+        for ExtensionEntry { name: _, home, owner: _, comment: _ } in extensions {
             self.add_if(matches!(home, Home::Schema(_)), Feature::CatalogTypes);
         }
     }

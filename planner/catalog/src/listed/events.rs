@@ -49,7 +49,7 @@ pub struct EventTrigger {
 impl CatalogSnapshot {
     /// The event triggers with their definitions.
     pub fn event_triggers(&self) -> impl Iterator<Item = (&ListedDef, &EventTrigger)> {
-        self.listed().iter().filter_map(|def| match &def.body {
+        self.listed().filter_map(|def| match &def.body {
             Listed::EventTrigger(trigger) => Some((def, trigger)),
             _ => None,
         })

@@ -1,6 +1,8 @@
-//! The objects that are listed in the row of their database, in the
-//! [`AccessDef`](crate::roles::AccessDef). They are few, and nothing refers to one by an id.
+//! The kinds of definitions of which a database has few, so that they are found in one list: text
+//! search objects, event triggers, publications and extensions. They have an owner, but no
+//! privileges.
 
+pub(crate) mod entry;
 pub mod events;
 mod lookup;
 pub mod publications;
@@ -11,6 +13,7 @@ use quorate_types::fulltext::dictionary::Dictionary;
 use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
+use crate::extensions::home::Home;
 use crate::ids::ObjectId;
 
 /// A kind of listed object. Each kind has its own names.
@@ -24,12 +27,19 @@ pub enum ListedKind {
     EventTrigger,
     /// `PUBLICATION`. It is named like an event trigger.
     Publication,
+    /// `EXTENSION`. It is named like an event trigger, and has a schema for its members.
+    Extension,
 }
 
 impl ListedKind {
     /// All kinds.
-    pub const ALL: [Self; 4] =
-        [Self::Configuration, Self::Dictionary, Self::EventTrigger, Self::Publication];
+    pub const ALL: [Self; 5] = [
+        Self::Configuration,
+        Self::Dictionary,
+        Self::EventTrigger,
+        Self::Publication,
+        Self::Extension,
+    ];
 
     /// Whether objects of the kind are in schemas.
     pub fn has_schema(self) -> bool {
@@ -43,6 +53,7 @@ impl ListedKind {
             Self::Dictionary => "text search dictionary",
             Self::EventTrigger => "event trigger",
             Self::Publication => "publication",
+            Self::Extension => "extension",
         }
     }
 
@@ -53,6 +64,7 @@ impl ListedKind {
             Self::Dictionary => "pg_ts_dict",
             Self::EventTrigger => "pg_event_trigger",
             Self::Publication => "pg_publication",
+            Self::Extension => "pg_extension",
         }
     }
 }
@@ -68,17 +80,19 @@ pub enum Listed {
     EventTrigger(events::EventTrigger),
     /// A publication.
     Publication(Box<publications::Publication>),
+    /// An extension, with the schema of its members.
+    Extension(Home),
 }
 
 /// A listed object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ListedDef {
+    /// The id.
+    pub id: ObjectId,
     /// The oid, which a copy of the database keeps.
     pub oid: u32,
     /// The name.
     pub name: QualifiedName,
-    /// The owner. The database's owner follows a role that is dropped.
-    pub owner: Option<ObjectId>,
     /// The comment.
     pub comment: Option<String>,
     /// The definition.
@@ -93,16 +107,13 @@ impl ListedDef {
             Listed::Dictionary(..) => ListedKind::Dictionary,
             Listed::EventTrigger(_) => ListedKind::EventTrigger,
             Listed::Publication(_) => ListedKind::Publication,
+            Listed::Extension(_) => ListedKind::Extension,
         }
-    }
-
-    /// Whether the object has a kind and a name.
-    pub fn is(&self, kind: ListedKind, name: &QualifiedName) -> bool {
-        self.kind() == kind && self.name == *name
     }
 
     /// The object as messages name it.
     pub fn described(&self) -> String {
-        format!("{} {}", self.kind().words(), self.name.sql().trim_start_matches("pg_catalog."))
+        let name = self.name.without_database().sql();
+        format!("{} {}", self.kind().words(), name.trim_start_matches("pg_catalog."))
     }
 }

@@ -6,7 +6,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use serde::{Deserialize, Serialize};
 
 use super::{Listed, ListedDef};
-use crate::extensions::record::Home;
+use crate::extensions::home::Home;
 use crate::ids::{ColumnId, ObjectId};
 use crate::indexes::IndexDef;
 use crate::names::is_temporary;
@@ -171,7 +171,7 @@ impl Publication {
 impl CatalogSnapshot {
     /// The publications with their definitions.
     pub fn publications(&self) -> impl Iterator<Item = (&ListedDef, &Publication)> {
-        self.listed().iter().filter_map(|def| match &def.body {
+        self.listed().filter_map(|def| match &def.body {
             Listed::Publication(publication) => Some((def, &**publication)),
             _ => None,
         })

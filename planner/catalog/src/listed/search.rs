@@ -1,5 +1,6 @@
 //! Finds the configurations and dictionaries of text search.
 
+use quorate_syntax::print::literal;
 use quorate_types::fulltext::config::{Analyzer, Config, Mapping};
 use quorate_types::fulltext::dictionary::Dictionary;
 use quorate_types::names::{QualifiedName, identifier_sql};
@@ -26,7 +27,24 @@ pub fn mapping_of(config: Config) -> Mapping<QualifiedName> {
     config.analyzer().0.map(|all| all.into_iter().map(name).collect())
 }
 
+/// What follows the name of a configuration in a stored text.
+const CAST: &str = "::regconfig";
+
+impl ListedDef {
+    /// Whether this is a configuration that a stored text names.
+    pub fn is_named_in(&self, sql: &str) -> bool {
+        self.kind() == ListedKind::Configuration
+            && sql.contains(&(literal(&self.name.without_database().sql_with_schema()) + CAST))
+    }
+}
+
 impl CatalogSnapshot {
+    /// The configurations of users that a stored text names.
+    pub fn configurations_in<'a>(&'a self, sql: &'a str) -> impl Iterator<Item = &'a ListedDef> {
+        let all = sql.contains(CAST).then(|| self.listed());
+        all.into_iter().flatten().filter(|def| def.is_named_in(sql))
+    }
+
     /// The dictionary that a written name stands for, as a configuration names it.
     pub fn dictionary_name(&self, name: &QualifiedName, path: &[String]) -> Option<QualifiedName> {
         let made = self.find_listed(ListedKind::Dictionary, name, path).map(|def| def.name.clone());
@@ -62,7 +80,9 @@ impl CatalogSnapshot {
                 Analyzer(mapping.each_ref().map(found)).to_string()
             }
             Listed::Dictionary(dictionary, _) => dictionary.to_string(),
-            Listed::EventTrigger(_) | Listed::Publication(_) => String::new(),
+            Listed::EventTrigger(_) | Listed::Publication(_) | Listed::Extension(_) => {
+                String::new()
+            }
         }
     }
 

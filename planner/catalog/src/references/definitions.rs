@@ -8,8 +8,8 @@ use quorate_types::simple::composite::{RowDef, RowType};
 use super::{Part, Referrer, Target, Text, Visitor};
 use crate::expressions::texts::Role;
 use crate::expressions::{parse, quoted};
-use crate::extensions::{ExtensionDef, Home};
-use crate::ids::{ColumnId, ObjectId};
+use crate::extensions::Home;
+use crate::ids::ColumnId;
 use crate::indexes::IndexDef;
 use crate::listed::{Listed, ListedDef};
 use crate::partitions::key_sql;
@@ -309,8 +309,9 @@ impl Referrer for AccessDef {
             columns,
             settings,
             defaults,
-            extensions,
-            listed,
+            // A catalog has these as definitions too.
+            extensions: _,
+            listed: _,
             built_in,
             comment: _,
         } = self;
@@ -334,33 +335,39 @@ impl Referrer for AccessDef {
             };
             has_schema && visit(Part::DefaultPrivileges, Target::Role(maker))
         });
-        extensions.retain_mut(|ExtensionDef { home, owner, name: _, comment: _ }| {
-            owner.take_if(|role| !visit(Part::Membership, Target::Role(role)));
-            match home {
-                Home::Schema(id) => visit(Part::Extension, Target::Object(id)),
-                Home::Public | Home::Catalog => true,
-            }
-        });
-        listed.retain_mut(|ListedDef { owner, body, oid: _, name: _, comment: _ }| {
-            owner.take_if(|role| !visit(Part::Membership, Target::Role(role)));
-            match body {
-                Listed::Configuration(_) | Listed::Dictionary(..) => true,
-                Listed::EventTrigger(trigger) => {
-                    visit(Part::EventTrigger, Target::Object(&mut trigger.function))
-                }
-                Listed::Publication(publication) => {
-                    let mut stays =
-                        |id: &mut ObjectId| visit(Part::Publication, Target::Object(id));
-                    publication.members.retain_mut(|member| stays(&mut member.table));
-                    publication.members.sort_by_key(|member| member.table);
-                    publication.schemas.retain_mut(|home| match home {
-                        Home::Schema(id) => stays(id),
-                        Home::Public | Home::Catalog => true,
-                    });
-                    true
+    }
+}
+
+fn schema(home: &mut Home, part: Part, visit: Visitor<'_>) -> bool {
+    match home {
+        Home::Schema(id) => visit(part, Target::Object(id)),
+        Home::Public | Home::Catalog => true,
+    }
+}
+
+impl Referrer for ListedDef {
+    fn references(&mut self, visit: Visitor<'_>) {
+        let Self { body, id: _, oid: _, name: _, comment: _ } = self;
+        match body {
+            Listed::Configuration(mapping) => {
+                for name in mapping.iter().flatten() {
+                    visit(Part::Whole, Target::Dictionary(name));
                 }
             }
-        });
+            Listed::Dictionary(..) => {}
+            Listed::EventTrigger(trigger) => {
+                visit(Part::Whole, Target::Object(&mut trigger.function));
+            }
+            Listed::Publication(publication) => {
+                let part = Part::Publication;
+                publication
+                    .members
+                    .retain_mut(|member| visit(part, Target::Object(&mut member.table)));
+                publication.members.sort_by_key(|member| member.table);
+                publication.schemas.retain_mut(|home| schema(home, part, visit));
+            }
+            Listed::Extension(home) => _ = schema(home, Part::Whole, visit),
+        }
     }
 }
 

@@ -13,9 +13,11 @@ use std::collections::BTreeSet;
 
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
 
 use crate::expressions::texts::{Rewrite, Role};
 use crate::ids::{ColumnId, ObjectId};
+use crate::listed::ListedKind;
 use crate::routines::{BodyForm, RoutineType, statements_of};
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::columns::DomainUse;
@@ -63,14 +65,10 @@ pub enum Part {
     BuiltInGrant,
     /// The role that has granted a privilege.
     Grantor,
-    /// A membership of a role, a setting for it, or its ownership of an extension.
+    /// A membership of a role, or a setting for it.
     Membership,
     /// Default privileges, by their role, schema or grantee.
     DefaultPrivileges,
-    /// An extension, by its schema.
-    Extension,
-    /// An event trigger, by its function.
-    EventTrigger,
     /// A table or a schema of a publication.
     Publication,
 }
@@ -112,6 +110,8 @@ pub enum Target<'d> {
     Role(&'d mut ObjectId),
     /// A copy of the definition of a type, and of the domain over it.
     Type(&'d mut PgType, Option<&'d mut DomainUse>),
+    /// A text search dictionary, which may be built in.
+    Dictionary(&'d QualifiedName),
     /// The objects that a text names.
     Text(&'d mut String, Text),
 }
@@ -190,6 +190,9 @@ impl CatalogSnapshot {
         match target {
             Target::Object(id) => BTreeSet::from([**id]),
             Target::Role(_) => BTreeSet::new(),
+            Target::Dictionary(name) => BTreeSet::from_iter(
+                self.listed_named(ListedKind::Dictionary, name).map(|def| def.id),
+            ),
             Target::Type(ty, domain) => {
                 let types = self.types().filter(|def| def.is_used_by(**ty, domain.as_deref()));
                 let collations =

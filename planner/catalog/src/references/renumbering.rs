@@ -61,7 +61,7 @@ impl Renumbering {
                 return true;
             }
             // A stored text names its objects, so it means the same in a copy.
-            Target::Text(..) => return true,
+            Target::Text(..) | Target::Dictionary(_) => return true,
         };
         new.map(|new| *id = new).is_some()
     }

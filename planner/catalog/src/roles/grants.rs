@@ -144,6 +144,9 @@ impl CatalogSnapshot {
         if let Some(def) = self.routine_by_id(id) {
             return def.described(self);
         }
+        if let Some(def) = self.listed_by_id(id) {
+            return def.described();
+        }
         let view = self.view_by_id(id).map(|view| ("view", &view.name));
         let sequence = self.sequence_by_id(id).map(|d| ("sequence", &d.name));
         let ty = self.type_by_id(id).map(|def| ("type", &def.name));

@@ -18,9 +18,8 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use self::predefined::ROLES;
-use crate::extensions::record::ExtensionDef;
 use crate::ids::{ColumnId, ObjectId};
-use crate::listed::ListedDef;
+use crate::listed::entry::{Entry, ExtensionEntry};
 
 /// The id of the first role.
 pub const FIRST: ObjectId = ObjectId(0);
@@ -173,7 +172,7 @@ impl Sort {
 /// What rights are on. A database has the id of its schema `public`, the first one 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum On {
-    /// A table, view, sequence, type, routine or schema.
+    /// Any object that has a definition.
     Object(ObjectId),
     /// A database.
     Database(ObjectId),
@@ -217,18 +216,37 @@ pub struct AccessDef {
     /// For a database: the privileges on the objects that are created in it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<DefaultPrivileges>,
-    /// For a database: the extensions that were created in it.
+    /// For a database before format 36: the extensions that were created in it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub extensions: Vec<ExtensionDef>,
-    /// For a database: its text search objects and event triggers.
+    pub extensions: Vec<ExtensionEntry>,
+    /// For a database before format 36: its other listed objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub listed: Vec<ListedDef>,
+    pub listed: Vec<Entry>,
     /// For a database: the built-in functions and languages whose privileges it has changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub built_in: Vec<BuiltInGrants>,
     /// The comment on a sequence, a type, a collation or a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+}
+
+impl AccessDef {
+    /// The row of an object with the default privileges.
+    pub fn new(on: On, owner: ObjectId) -> Self {
+        Self {
+            on,
+            owner,
+            was_given: false,
+            grants: None,
+            columns: Vec::new(),
+            settings: Vec::new(),
+            defaults: Vec::new(),
+            extensions: Vec::new(),
+            listed: Vec::new(),
+            built_in: Vec::new(),
+            comment: None,
+        }
+    }
 }
 
 /// A built-in object with privileges. It is stored by name, as its oid may change with a release.
@@ -455,20 +473,7 @@ impl Default for Access {
 impl Access {
     /// The row of an object, or the row that it would have.
     pub fn row_of(&self, on: On) -> AccessDef {
-        let new = || AccessDef {
-            on,
-            owner: self.owner(on),
-            was_given: false,
-            grants: None,
-            columns: Vec::new(),
-            settings: Vec::new(),
-            defaults: Vec::new(),
-            extensions: Vec::new(),
-            listed: Vec::new(),
-            built_in: Vec::new(),
-            comment: None,
-        };
-        self.of(on).map_or_else(new, |def| AccessDef::clone(def))
+        self.of(on).map_or_else(|| AccessDef::new(on, self.owner(on)), |def| AccessDef::clone(def))
     }
 
     /// The settings that a role's sessions in a database begin with. Later ones take precedence.
@@ -536,6 +541,12 @@ impl Access {
     /// The recorded owners and privileges of all objects.
     pub fn objects(&self) -> impl Iterator<Item = &Arc<AccessDef>> {
         self.objects.values()
+    }
+
+    /// The recorded owners and privileges of the databases.
+    pub(crate) fn databases(&self) -> impl Iterator<Item = &Arc<AccessDef>> {
+        let all = On::Database(ObjectId(0))..=On::Database(ObjectId(u64::MAX));
+        self.objects.range(all).map(|(_, def)| def)
     }
 
     /// A role.

@@ -1,8 +1,8 @@
 //! The rows of the system keyspace that keep the catalog.
 //!
-//! One row per schema, table, view, user-defined type, sequence, routine and role, under its id: a
-//! format byte and the definition as JSON. Each object's privileges have a row in the same format,
-//! and so has the placement of storage without a table.
+//! One row per schema, table, view, user-defined type, sequence, routine, listed object and role,
+//! under its id: a format byte and the definition as JSON. Each object's privileges have a row in
+//! the same format, and so has the placement of storage without a table.
 //! One more row holds the catalog version. Every DDL statement writes it, so that two conflict.
 
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use super::type_rows::TypeRow;
 use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::kv::{Span, WriteOp};
+use crate::listed::ListedDef;
 use crate::references::Referrer;
 use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings};
 use crate::routines::RoutineDef;
@@ -61,6 +62,9 @@ const ROUTINE_TAG: u8 = 0x09;
 
 /// The key tag of kept placements.
 const PLACEMENT_TAG: u8 = 0x0a;
+
+/// The key tag of listed objects.
+const LISTED_TAG: u8 = 0x0b;
 
 /// The byte after the privileges tag if the object is a relation, type or schema.
 const OF_OBJECT: u8 = 0;
@@ -144,6 +148,16 @@ pub fn put_routine(def: &RoutineDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(routine_key(def.id), definition(def)?))
 }
 
+/// The row of a listed object.
+pub fn listed_key(id: ObjectId) -> Bytes {
+    key_of(LISTED_TAG, id)
+}
+
+/// The write that stores a listed object's definition.
+pub fn put_listed(def: &ListedDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(listed_key(def.id), definition(def)?))
+}
+
 /// The row of the placement that is kept for a storage.
 pub fn kept_placement_key(storage: ObjectId) -> Bytes {
     key_of(PLACEMENT_TAG, storage)
@@ -191,7 +205,8 @@ pub fn object_in(key: &[u8]) -> Option<ObjectId> {
     let prefix = keys::system_prefix(SystemClass::Catalog);
     let (tag, id) = key.strip_prefix(prefix.as_ref())?.split_first()?;
     let defines =
-        [TABLE_TAG, TYPE_TAG, SEQUENCE_TAG, VIEW_TAG, SCHEMA_TAG, ROUTINE_TAG].contains(tag);
+        [TABLE_TAG, TYPE_TAG, SEQUENCE_TAG, VIEW_TAG, SCHEMA_TAG, ROUTINE_TAG, LISTED_TAG]
+            .contains(tag);
     defines.then(|| id.try_into().ok().map(|id| ObjectId(u64::from_be_bytes(id)))).flatten()
 }
 
@@ -251,6 +266,8 @@ pub enum Definition {
     Schema(SchemaDef),
     /// A function or a procedure.
     Routine(RoutineDef),
+    /// A text search object, an event trigger, a publication or an extension.
+    Listed(ListedDef),
 }
 
 impl Definition {
@@ -264,6 +281,7 @@ impl Definition {
             Self::View(def) => put_view(def),
             Self::Schema(def) => put_schema(def),
             Self::Routine(def) => put_routine(def),
+            Self::Listed(def) => put_listed(def),
         }
     }
 }
@@ -281,6 +299,7 @@ pub fn definition_in(write: &WriteOp) -> SqlResult<Option<Definition>> {
         Some(&VIEW_TAG) => Some(Definition::View(decode(value)?)),
         Some(&SCHEMA_TAG) => Some(Definition::Schema(decode(value)?)),
         Some(&ROUTINE_TAG) => Some(Definition::Routine(decode(value)?)),
+        Some(&LISTED_TAG) => Some(Definition::Listed(decode(value)?)),
         _ => None,
     })
 }
@@ -347,6 +366,7 @@ impl RowChange {
             [ROUTINE_TAG, ..] => {
                 object(Object::Routine, catalog.routine_by_id(id), value.map(decode))
             }
+            [LISTED_TAG, ..] => object(Object::Listed, catalog.listed.get(&id), value.map(decode)),
             [ROLE_TAG, ..] => Ok(Self::Role(id, value.map(decode).transpose()?)),
             [ACCESS_TAG, OF_OBJECT, ..] => rights(On::Object(id)),
             [ACCESS_TAG, OF_DATABASE, ..] => rights(On::Database(id)),
@@ -378,23 +398,7 @@ impl RowChange {
             [ACCESS_TAG, OF_PUBLIC, ..] => On::Public(id),
             _ => return None,
         };
-        let grants = Some(Vec::new());
-        let (columns, settings, defaults, extensions, listed, built_in, comment, was_given) =
-            Default::default();
-        let owner = FIRST;
-        let def = AccessDef {
-            on,
-            owner,
-            was_given,
-            grants,
-            columns,
-            settings,
-            defaults,
-            extensions,
-            listed,
-            built_in,
-            comment,
-        };
+        let def = AccessDef { grants: Some(Vec::new()), ..AccessDef::new(on, FIRST) };
         Some(Self::Rights(on, Some(def)))
     }
 }

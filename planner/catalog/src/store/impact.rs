@@ -138,6 +138,9 @@ pub fn destroys(old: &TableDef, new: Option<&Arc<TableDef>>) -> bool {
 
 /// The stored name of an object of any kind.
 fn name_of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<String> {
+    if let Some(def) = catalog.listed_by_id(id) {
+        return Some(def.name.with_local(&def.described()).stored());
+    }
     let name = match catalog.collation_by_id(id) {
         Some(def) => Some(name_in_row(&def.name).stored()),
         None => catalog.name_by_id(id).map(QualifiedName::stored),

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 
-use super::codec::{RowChange, object_in};
+use super::codec::{RowChange, object_in, rights_in};
 use super::damage::BadRow;
+use super::entries::database_of_entry;
 use super::objects::{Link, Object, links_of};
 use super::snapshot::CatalogSnapshot;
+use crate::ids::ObjectId;
 
 /// The catalog from all rows of [`catalog_span`](crate::catalog_span). A definition that cannot be
 /// used gets a stand-in (rule D8).
@@ -50,6 +52,9 @@ pub fn decode_catalog<'a>(
     for row in bad.into_iter().chain(clashing) {
         catalog.insert(Object::Table(Arc::new(row.stand_in(&catalog))))?;
     }
+    for database in Vec::from_iter(catalog.databases_with_entries()) {
+        catalog.add_entries(database)?;
+    }
     Ok(catalog)
 }
 
@@ -58,6 +63,8 @@ struct Loaded {
     next: CatalogSnapshot,
     removed: Vec<Object>,
     added: Vec<Object>,
+    /// The databases whose entries are removed, and must be read anew.
+    reread: BTreeSet<ObjectId>,
 }
 
 impl CatalogSnapshot {
@@ -84,16 +91,23 @@ impl CatalogSnapshot {
         let mut next = self.clone();
         let mut removed = Vec::new();
         let mut added = Vec::new();
-        let mut last_values = BTreeMap::new();
+        let mut last_values = BTreeMap::<&[u8], _>::new();
         last_values.extend(rows);
+        // The change of a statement writes the definitions of entries, until it is stored.
+        let mut subjects = last_values.keys().filter_map(|key| object_in(key).or(rights_in(key)));
+        let is_stored = subjects.all(|id| database_of_entry(id).is_none());
+        let mut reread = BTreeSet::new();
         for (key, value) in last_values {
-            let (old, new) = next.apply(RowChange::of(self, key, value)?);
+            let change = RowChange::of(self, key, value)?;
+            reread.extend(self.entries_changed_by(&change).into_iter().filter(|_| is_stored));
+            let (old, new) = next.apply(change);
             removed.extend(old);
             added.extend(new);
         }
         // Objects may exchange their names, so all are removed before any is added.
         removed.iter().for_each(|object| next.remove(object));
-        Ok(Loaded { next, removed, added })
+        removed.extend(reread.iter().flat_map(|database| next.remove_entries(*database)));
+        Ok(Loaded { next, removed, added, reread })
     }
 
     /// The catalog after some rows were written or deleted. The last value of a key counts.
@@ -104,8 +118,11 @@ impl CatalogSnapshot {
         &self,
         rows: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> SqlResult<Self> {
-        let Loaded { mut next, removed, added } = self.load(rows)?;
+        let Loaded { mut next, removed, mut added, reread } = self.load(rows)?;
         added.iter().try_for_each(|object| next.insert(object.clone()))?;
+        for database in reread {
+            added.extend(next.add_entries(database)?);
+        }
         next.update_databases(&removed, &added)?;
         Ok(next)
     }
@@ -125,7 +142,7 @@ impl CatalogSnapshot {
         };
         let blame =
             |name: &QualifiedName, why: &str| refusal(format!("\"{}\": {why}.", name.dotted()));
-        let Loaded { mut next, removed, added } =
+        let Loaded { mut next, removed, added, reread: _ } =
             self.load(rows).map_err(|error| refusal(error.message.clone()))?;
         for object in &added {
             if let Some(why) = next.obstacle_to(object) {

@@ -31,7 +31,7 @@ pub(super) enum Lookup {
     Linked(Link),
     /// Whether there is any routine.
     AnyRoutine,
-    /// The objects that the database lists.
+    /// The listed objects.
     Listed,
     /// The privileges of the database on built-in objects.
     BuiltInGrants,

@@ -10,6 +10,7 @@ use quorate_types::names::QualifiedName;
 use super::codec::Definition;
 use crate::collations::CollationDef;
 use crate::ids::ObjectId;
+use crate::listed::ListedDef;
 use crate::references::Referrer;
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
@@ -30,6 +31,7 @@ pub(crate) enum Object {
     View(Arc<ViewDef>),
     Schema(Arc<SchemaDef>),
     Routine(Arc<RoutineDef>),
+    Listed(Arc<ListedDef>),
 }
 
 /// A property that few objects have. A catalog has an index from each to its objects.
@@ -104,6 +106,7 @@ impl From<Definition> for Object {
             Definition::View(def) => Self::View(Arc::new(def)),
             Definition::Schema(def) => Self::Schema(Arc::new(def)),
             Definition::Routine(def) => Self::Routine(Arc::new(def)),
+            Definition::Listed(def) => Self::Listed(Arc::new(def)),
         }
     }
 }
@@ -118,6 +121,7 @@ impl Object {
             Self::View(def) => def.id,
             Self::Schema(def) => def.id,
             Self::Routine(def) => def.id,
+            Self::Listed(def) => def.id,
         }
     }
 
@@ -130,6 +134,7 @@ impl Object {
             Self::Sequence(def) => def.name.clone(),
             Self::View(def) => def.name.clone(),
             Self::Routine(def) => def.name.clone(),
+            Self::Listed(def) => def.name.clone(),
             Self::Schema(def) => {
                 QualifiedName::public(&def.name.local).with_database(def.name.database.as_deref())
             }
@@ -146,6 +151,7 @@ impl Object {
             Self::View(def) => Definition::View(ViewDef::clone(def)),
             Self::Schema(def) => Definition::Schema(SchemaDef::clone(def)),
             Self::Routine(def) => Definition::Routine(RoutineDef::clone(def)),
+            Self::Listed(def) => Definition::Listed(ListedDef::clone(def)),
         }
     }
 
@@ -154,7 +160,11 @@ impl Object {
             Self::Table(def) => links_of(def),
             Self::Sequence(def) => Vec::from_iter(def.owner.map(|(table, _)| Link::OwnedBy(table))),
             Self::View(def) => Vec::from_iter(def.uses.is_none().then_some(Link::Unfinished)),
-            Self::Type(_) | Self::Collation(_) | Self::Schema(_) | Self::Routine(_) => Vec::new(),
+            Self::Type(_)
+            | Self::Collation(_)
+            | Self::Schema(_)
+            | Self::Routine(_)
+            | Self::Listed(_) => Vec::new(),
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::collations::CollationDef;
 use crate::databases::DatabaseName;
 use crate::ids::{IndexId, ObjectId};
 use crate::indexes::{IndexDef, IndexState};
-use crate::listed::ListedDef;
+use crate::listed::{ListedDef, ListedKind};
 use crate::roles::{Access, BuiltInGrants, On};
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
@@ -62,6 +62,8 @@ pub struct CatalogSnapshot {
     routines: ById<RoutineDef>,
     /// The ids of the routines of each name, in order.
     overloads: ByName<Vec<ObjectId>>,
+    pub(super) listed: ById<ListedDef>,
+    listed_names: HashTrieMapSync<(ListedKind, QualifiedName), ObjectId>,
     links: RedBlackTreeSetSync<(Link, ObjectId)>,
     /// By the id of their storage.
     pub(super) kept_placements: ById<KeptPlacement>,
@@ -132,6 +134,7 @@ impl CatalogSnapshot {
             Object::Sequence(_) | Object::View(_) => self.names.contains_key(&object.name()),
             Object::Type(def) => self.type_names.contains_key(&def.name),
             Object::Collation(def) => self.collation_names.contains_key(&def.name),
+            Object::Listed(def) => self.listed_names.contains_key(&(def.kind(), def.name.clone())),
             Object::Schema(_) | Object::Routine(_) => false,
         };
         is_taken.then(|| String::from("another object has its name"))
@@ -180,6 +183,10 @@ impl CatalogSnapshot {
                 self.overloads.insert_mut(def.name.clone(), ids);
                 self.routines.insert_mut(id, def);
             }
+            Object::Listed(def) => {
+                self.listed_names.insert_mut((def.kind(), def.name.clone()), id);
+                self.listed.insert_mut(id, def);
+            }
         }
         Ok(())
     }
@@ -225,6 +232,10 @@ impl CatalogSnapshot {
                 }
                 self.routines.remove_mut(&id);
             }
+            Object::Listed(def) => {
+                self.listed_names.remove_mut(&(def.kind(), def.name.clone()));
+                self.listed.remove_mut(&id);
+            }
         }
     }
 
@@ -237,6 +248,7 @@ impl CatalogSnapshot {
             .chain(self.views.values().cloned().map(Object::View))
             .chain(self.schemas.values().cloned().map(Object::Schema))
             .chain(self.routines.values().cloned().map(Object::Routine))
+            .chain(self.listed.values().cloned().map(Object::Listed))
     }
 
     /// Whether another catalog gives the same answer to a question.
@@ -251,6 +263,7 @@ impl CatalogSnapshot {
                     && self.views.get(id) == other.views.get(id)
                     && self.schemas.get(id) == other.schemas.get(id)
                     && self.routines.get(id) == other.routines.get(id)
+                    && self.listed.get(id) == other.listed.get(id)
             }
             Lookup::Name(name) => {
                 self.names.get(name) == other.names.get(name)
@@ -262,15 +275,26 @@ impl CatalogSnapshot {
             Lookup::Schema(name) => self.schema_names.get(name) == other.schema_names.get(name),
             Lookup::Linked(link) => self.linked(*link).eq(other.linked(*link)),
             Lookup::AnyRoutine => self.has_routines() == other.has_routines(),
-            Lookup::Listed => self.listed() == other.listed(),
+            Lookup::Listed => self.listed.values().eq(other.listed.values()),
             Lookup::BuiltInGrants => self.built_in_grants() == other.built_in_grants(),
         }
     }
 
-    /// The objects that the database lists.
-    pub fn listed(&self) -> &[ListedDef] {
+    /// The listed objects, by id. In the whole catalog they are of all databases.
+    pub fn all_listed(&self) -> impl Iterator<Item = &ListedDef> {
         note(|| Lookup::Listed);
-        self.access.of(self.database()).map_or(&[], |def| &def.listed)
+        self.listed.values().map(AsRef::as_ref)
+    }
+
+    /// A listed object by id.
+    pub fn listed_by_id(&self, id: ObjectId) -> Option<&ListedDef> {
+        by_id(&self.listed, id).map(AsRef::as_ref)
+    }
+
+    /// A listed object by its kind and name.
+    pub fn listed_named(&self, kind: ListedKind, name: &QualifiedName) -> Option<&ListedDef> {
+        note(|| Lookup::Listed);
+        self.listed_by_id(*self.listed_names.get(&(kind, name.clone()))?)
     }
 
     /// The built-in objects whose privileges the database has changed.

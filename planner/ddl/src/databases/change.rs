@@ -10,7 +10,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, SchemaName};
 
 use super::DatabaseOp;
-use crate::schemas;
+use crate::{listed, schemas};
 
 pub(super) fn exists(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"))
@@ -70,6 +70,9 @@ impl DatabaseOp {
                     DropOptions { if_exists: false, cascade: true },
                     change,
                 )?;
+                let inside =
+                    whole.all_listed().filter(|def| def.name.database() == Some(name.as_str()));
+                inside.for_each(|def| listed::change::remove(def, change));
                 change.notices.clear();
                 Ok(())
             }

@@ -1,18 +1,21 @@
 //! Records, moves and forgets extensions.
 
-use quorate_catalog::extensions::{AVAILABLE, Extension, ExtensionDef, Home, PLPGSQL};
+use quorate_catalog::extensions::{AVAILABLE, Extension, Home, PLPGSQL};
+use quorate_catalog::listed::{Listed, ListedDef, ListedKind};
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::names::reader::DropOptions;
-use quorate_catalog::roles::{Rights, Sort};
+use quorate_catalog::roles::{BuiltInGrants, Rights, Sort};
 use quorate_catalog::schemas::PG_CATALOG;
+use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec;
-use quorate_catalog::{CatalogChange, CatalogSnapshot};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::names::PUBLIC;
+use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::members::check_room;
 use super::{ExtensionOp, NewExtension, uses};
 use crate::bind::Build;
+use crate::listed::change::{put, remove};
 
 fn missing(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))
@@ -35,43 +38,46 @@ fn home(catalog: &CatalogSnapshot, schema: &str) -> SqlResult<Home> {
     }
 }
 
-/// Stores the database's extensions as `edit` leaves them.
-pub(crate) fn rewrite(
+/// Removes the privileges on the functions of the extensions that a change drops.
+pub(crate) fn forget_privileges(
     catalog: &CatalogSnapshot,
     change: &mut CatalogChange,
-    edit: impl FnOnce(&mut Vec<ExtensionDef>),
 ) -> SqlResult<()> {
-    let mut row = catalog.access().row_of(catalog.database());
-    row.extensions = catalog.extensions().cloned().collect();
-    edit(&mut row.extensions);
-    // The privileges on an extension's functions go with its record.
     let is_dropped = |name: &str| {
-        catalog.extension(name).is_some() && row.extensions.iter().all(|def| def.name != name)
+        let key = catalog.extension(name).map(|created| codec::listed_key(created.def.id));
+        change.writes.iter().any(|write| write.value.is_none() && Some(&write.key) == key.as_ref())
     };
-    row.built_in.retain(|entry| !entry.object.extension().is_some_and(is_dropped));
-    if !catalog.extensions().eq(&row.extensions) {
+    let is_stale = |entry: &BuiltInGrants| entry.object.extension().is_some_and(is_dropped);
+    if catalog.built_in_grants().iter().any(is_stale) {
+        // The change may have written the same row.
+        let mut row = after(catalog, change)?.access().row_of(catalog.database());
+        row.built_in.retain(|entry| !is_stale(entry));
         change.writes.push(codec::put_access(&row)?);
     }
     Ok(())
 }
 
-fn put(catalog: &CatalogSnapshot, def: ExtensionDef, change: &mut CatalogChange) -> SqlResult<()> {
-    rewrite(catalog, change, |all| match all.iter_mut().find(|known| known.name == def.name) {
-        Some(known) => *known = def,
-        None => all.push(def),
+/// The definition of an extension in a schema. `id` is for one that has no definition yet.
+fn definition(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    home: Home,
+    id: ObjectId,
+) -> SqlResult<ListedDef> {
+    let extension = Extension::named(name).ok_or_else(|| missing(name))?;
+    let name = QualifiedName::new(PG_CATALOG, name);
+    let body = Listed::Extension(home);
+    let comment = Some(extension.comment.to_owned());
+    Ok(match catalog.listed_named(ListedKind::Extension, &name) {
+        Some(known) => ListedDef { body, ..known.clone() },
+        None => ListedDef { id, oid: extension.oid(), name, comment, body },
     })
-}
-
-/// The record of an extension, or else the one that it would get.
-fn record(catalog: &CatalogSnapshot, name: &str) -> SqlResult<ExtensionDef> {
-    let comment = Some(Extension::named(name).ok_or_else(|| missing(name))?.comment.to_owned());
-    let new = || ExtensionDef { name: name.to_owned(), home: Home::Public, owner: None, comment };
-    Ok(catalog.extension(name).cloned().unwrap_or_else(new))
 }
 
 fn create(
     catalog: &CatalogSnapshot,
     new: &NewExtension,
+    id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let NewExtension { name, if_not_exists, schema, owner } = new;
@@ -101,7 +107,7 @@ fn create(
         (false, _) => {
             schema.iter().try_for_each(|schema| check_room(catalog, name, schema))?;
             let home = schema.as_ref().map_or(Ok(Home::Catalog), |name| home(catalog, name))?;
-            put(catalog, ExtensionDef { home, owner: *owner, ..record(catalog, name)? }, change)?;
+            put(catalog, &definition(catalog, name, home, id)?, change)?;
         }
     }
     Ok(())
@@ -151,24 +157,29 @@ impl ExtensionOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        id: ObjectId,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
-            Self::Create(new) => create(catalog, new, change),
+            Self::Create(new) => create(catalog, new, id, change),
             Self::Drop { names, if_exists, cascade } => {
                 let options = DropOptions { if_exists: *if_exists, cascade: *cascade };
                 for name in names {
                     change.notices.extend(check_drop(catalog, name, options)?);
+                    catalog
+                        .extension(name)
+                        .into_iter()
+                        .for_each(|created| remove(created.def, change));
                 }
-                rewrite(catalog, change, |all| all.retain(|def| !names.contains(&def.name)))
+                Ok(())
             }
             Self::SetSchema(name, _) if name == PLPGSQL => {
                 Err(SqlError::unsupported("moving the extension plpgsql"))
             }
             Self::SetSchema(name, schema) => {
-                let def = record(catalog, name)?;
+                Extension::named(name).ok_or_else(|| missing(name))?;
                 check_room(catalog, name, schema)?;
-                put(catalog, ExtensionDef { home: home(catalog, schema)?, ..def }, change)
+                put(catalog, &definition(catalog, name, home(catalog, schema)?, id)?, change)
             }
             Self::Update(name) => {
                 let version = Extension::named(name).ok_or_else(|| missing(name))?.version;
@@ -178,9 +189,11 @@ impl ExtensionOp {
                 Ok(())
             }
             Self::Comment(name, comment) => match catalog.extension(name) {
-                Some(def) => {
-                    put(catalog, ExtensionDef { comment: comment.clone(), ..def.clone() }, change)
-                }
+                Some(created) => put(
+                    catalog,
+                    &ListedDef { comment: comment.clone(), ..created.def.clone() },
+                    change,
+                ),
                 None => Ok(()),
             },
         }

@@ -17,8 +17,8 @@ impl Needs<'_> {
     }
 
     fn owns_extension(&mut self, name: &str) {
-        if let Some(def) = self.catalog.extension(name) {
-            let owner = self.catalog.owner_of_extension(def);
+        if let Some(created) = self.catalog.extension(name) {
+            let owner = self.catalog.owner_of_listed(created.def);
             self.any_of([Right::Inherits(owner)], not_owner("extension", name));
         }
     }
@@ -41,7 +41,8 @@ impl Needs<'_> {
             }
             // A dump sets the comment that the extension has anyway.
             ExtensionOp::Comment(name, text) => {
-                if self.catalog.extension(name).is_some_and(|def| def.comment != *text) {
+                if self.catalog.extension(name).is_some_and(|created| created.def.comment != *text)
+                {
                     self.owns_extension(name);
                 }
             }

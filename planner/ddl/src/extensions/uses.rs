@@ -93,7 +93,7 @@ pub fn of(catalog: &CatalogSnapshot, def: &impl Referrer) -> Vec<&'static str> {
     def.inspect(|_, target| match target {
         Target::Type(ty, _) => found.extend(of_type(**ty)),
         Target::Text(sql, _) => found.extend(in_text(catalog, sql)),
-        Target::Object(_) | Target::Role(_) => {}
+        Target::Object(_) | Target::Role(_) | Target::Dictionary(_) => {}
     });
     found
 }
@@ -120,7 +120,7 @@ pub fn all(catalog: &CatalogSnapshot) -> Uses {
         Listed::Configuration(all) => all.iter().flatten().any(is_unaccent),
         body => matches!(body, Listed::Dictionary(Dictionary::Unaccent, _)),
     };
-    if catalog.listed().iter().any(removes_accents) {
+    if catalog.listed().any(removes_accents) {
         add(id_of(catalog.database()), vec!["unaccent"]);
     }
     for def in catalog.routines() {

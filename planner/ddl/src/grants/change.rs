@@ -1,12 +1,12 @@
 //! Changes the privileges and the owners of objects.
 
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::roles::grants::{add_grant, take_grant};
 use quorate_catalog::roles::{
     Access, AccessDef, BuiltInGrants, FIRST, Grant, On, RIGHTS, Rights, Sort, denied,
 };
 use quorate_catalog::routines::built_in::LARGE_OBJECTS;
-use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -75,9 +75,11 @@ impl AccessOp {
                 let from: Vec<ObjectId> = from.collect::<SqlResult<_>>()?;
                 let owned = access.objects().filter(|def| from.contains(&def.owner));
                 for def in owned.filter(|def| is_in_reach(catalog, def.on)) {
+                    let listed = catalog.listed_by_id(id_of(def.on));
+                    listed.into_iter().try_for_each(|def| check_new_owner(catalog, def, to))?;
                     give(access, def.on, to, change)?;
                 }
-                reassign_listed(&after(catalog, change)?, &from, to, change)
+                Ok(())
             }
         }
     }
@@ -277,7 +279,7 @@ fn revoke_from(
 }
 
 /// Transfers an object to a new owner. The old owner's grants remain, in the new owner's name.
-pub(super) fn give(
+pub(crate) fn give(
     access: &Access,
     on: On,
     owner: ObjectId,
@@ -291,31 +293,6 @@ pub(super) fn give(
             access.of(On::Public(id)).filter(|def| access.follows_database(def.on))
     {
         change.writes.push(codec::put_access(&given(AccessDef::clone(public), owner))?);
-    }
-    Ok(())
-}
-
-/// `REASSIGN OWNED` for the objects that the database's row lists.
-fn reassign_listed(
-    catalog: &CatalogSnapshot,
-    from: &[ObjectId],
-    to: ObjectId,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let is_given = |owner: Option<ObjectId>| owner.is_some_and(|role| from.contains(&role));
-    let before = catalog.access().row_of(catalog.database());
-    let mut row = before.clone();
-    for def in row.listed.iter_mut().filter(|def| is_given(def.owner)) {
-        check_new_owner(catalog, def, to)?;
-        def.owner = Some(to);
-    }
-    for def in row.extensions.iter_mut().filter(|def| is_given(def.owner)) {
-        def.owner = Some(to);
-    }
-    if row != before {
-        let write = codec::put_access(&row)?;
-        change.writes.retain(|earlier| earlier.key != write.key);
-        change.writes.push(write);
     }
     Ok(())
 }
@@ -454,14 +431,15 @@ fn new_access(
     maker: ObjectId,
     definition: &Definition,
 ) -> SqlResult<Option<AccessDef>> {
-    let (id, sort, name) = match definition {
-        Definition::Table(def) => (def.id, Sort::Table, Some(&def.name)),
-        Definition::View(def) => (def.id, Sort::Table, Some(&def.name)),
-        Definition::Sequence(def) => (def.id, Sort::Sequence, Some(&def.name)),
-        Definition::Type(def) => (def.id, Sort::Type, Some(&def.name)),
-        Definition::Collation(def) => (def.id, Sort::Collation, Some(&def.name)),
-        Definition::Schema(def) => (def.id, Sort::Schema, None),
-        Definition::Routine(def) => (def.id, Sort::Routine, Some(&def.name)),
+    let (id, name) = match definition {
+        Definition::Table(def) => (def.id, Some(&def.name)),
+        Definition::View(def) => (def.id, Some(&def.name)),
+        Definition::Sequence(def) => (def.id, Some(&def.name)),
+        Definition::Type(def) => (def.id, Some(&def.name)),
+        Definition::Collation(def) => (def.id, Some(&def.name)),
+        Definition::Schema(def) => (def.id, None),
+        Definition::Routine(def) => (def.id, Some(&def.name)),
+        Definition::Listed(def) => (def.id, Some(&def.name)),
     };
     // A new database is known by its schema `public`.
     let is_public = |name: &SchemaName| name.database.is_some() && name.local == PUBLIC;
@@ -472,7 +450,7 @@ fn new_access(
         Definition::Schema(def) => def.name.local == LARGE_OBJECTS,
         _ => name.is_some_and(|name| name.schema() == LARGE_OBJECTS),
     };
-    let defaults = || catalog.default_grants(maker, sort, schema.as_deref());
+    let defaults = || catalog.default_grants(maker, definition.kind().sort()?, schema.as_deref());
     let grants = (!is_database && !is_reserved).then(defaults).flatten();
     if maker == FIRST && grants.is_none() {
         return Ok(None);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::listed::ListedKind;
 use quorate_catalog::references::{Part, Referrer as _};
 use quorate_catalog::roles::defaults::change_entry;
 use quorate_catalog::roles::grants::take_grant;
@@ -18,6 +19,7 @@ use quorate_types::names::QualifiedName;
 use super::change::{give, is_in_reach};
 use crate::apply::unused_ids;
 use crate::collations::CollationOp;
+use crate::extensions::ExtensionOp;
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOp;
@@ -110,7 +112,8 @@ impl Removal<'_> {
         self.run(&DdlOp::View(ViewOp::Drop { names, if_exists, cascade, materialized: true }))?;
         let names = self.owned(self.left.tables().map(|def| (def.id, &def.name)));
         self.run(&DdlOp::Table(TableOp::Drop { names, if_exists, cascade }))?;
-        self.drop_routines()?;
+        let routines = self.left.routines().map(|def| def.id).collect();
+        self.drop_by_id(routines, |id| WriteOp::delete(codec::routine_key(id)))?;
         let names = self.owned(self.left.sequences().map(|def| (def.id, &def.name)));
         self.run(&DdlOp::Sequence(SequenceOp::Drop { names, if_exists, cascade }))?;
         let names = self.owned(self.left.types().map(|def| (def.id, &def.name)));
@@ -118,16 +121,21 @@ impl Removal<'_> {
         self.run(&DdlOp::Type(TypeOp::Drop { names, mode }))?;
         let names = self.owned(self.left.collations().map(|def| (def.id, &def.name)));
         self.run(&DdlOp::Collation(CollationOp::Drop { names, if_exists, cascade }))?;
-        self.add(crate::listed::change::drop_owned(&self.left, &self.roles, drops_others)?)?;
+        let listed = self.left.listed().filter(|def| def.kind() != ListedKind::Extension);
+        let listed = listed.map(|def| def.id).collect();
+        self.drop_by_id(listed, |id| WriteOp::delete(codec::listed_key(id)))?;
+        let extensions = self.left.extensions().filter(|created| self.owns(created.def.id));
+        let names = extensions.map(|created| created.def.name.local().to_owned()).collect();
+        self.run(&DdlOp::Extension(ExtensionOp::Drop { names, if_exists, cascade: drops_others }))?;
         let schemas = self.left.schemas().filter(|def| self.owns(def.id));
         let names = schemas.map(|def| def.name.local.clone()).collect();
         self.run(&DdlOp::Schema(SchemaOp::Drop { names, if_exists, cascade }))
     }
 
-    /// Routines are dropped by id, because a name does not identify one.
-    fn drop_routines(&mut self) -> SqlResult<()> {
-        let owned = self.left.routines().filter(|def| self.owns(def.id));
-        let writes = owned.map(|def| WriteOp::delete(codec::routine_key(def.id))).collect();
+    /// Drops the owned ones of some objects that have nothing but their row, with their dependents.
+    fn drop_by_id(&mut self, ids: Vec<ObjectId>, delete: fn(ObjectId) -> WriteOp) -> SqlResult<()> {
+        let owned = ids.into_iter().filter(|id| self.owns(*id));
+        let writes = owned.map(delete).collect();
         let mut step = CatalogChange { writes, ..CatalogChange::default() };
         let op = RoutineOp::Drop { names: Vec::new(), if_exists: false, cascade: true };
         DdlOp::Routine(op).drop_dependents(&self.left, &mut step)?;
@@ -140,7 +148,9 @@ impl Removal<'_> {
             let holder = before.sequence_by_id(id).and_then(|def| def.owner);
             let table = before.table_by_id(holder.map_or(id, |(table, _)| table));
             let mut parents = table.into_iter().flat_map(|table| before.ancestors(table));
-            self.owns(id) || parents.any(|parent| self.owns(parent.id))
+            // A publication loses its tables silently.
+            let is_shortened = self.left.listed_by_id(id).is_some();
+            self.owns(id) || is_shortened || parents.any(|parent| self.owns(parent.id))
         };
         let written = self.change.writes.iter().filter_map(|write| codec::object_in(&write.key));
         let dependents = BTreeSet::from_iter(written.filter(|id| !goes_anyway(*id)));

@@ -1,15 +1,17 @@
 //! Creates, changes and drops listed objects.
 
+use quorate_catalog::kv::WriteOp;
 use quorate_catalog::listed::search::built_in_config;
 use quorate_catalog::listed::{Listed, ListedDef, ListedKind};
 use quorate_catalog::names::is_temporary;
-use quorate_catalog::store::change::after;
+use quorate_catalog::roles::On;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::{ListedAction, ListedOp, search};
+use crate::grants::change::give;
 
 pub(super) fn missing(kind: &str, name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{kind} \"{name}\" does not exist"))
@@ -28,49 +30,20 @@ pub(super) fn depended_on(what: &str, dependent: &str) -> SqlError {
         .with_detail(format!("{dependent} depends on {what}"))
 }
 
-pub(super) fn store(
+/// Stores a definition, unless it is unchanged.
+pub(crate) fn put(
     catalog: &CatalogSnapshot,
-    all: Vec<ListedDef>,
+    def: &ListedDef,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let mut row = catalog.access().row_of(catalog.database());
-    if row.listed != all {
-        row.listed = all;
-        change.writes.push(codec::put_access(&row)?);
+    if catalog.listed_by_id(def.id) != Some(def) {
+        change.writes.push(codec::put_listed(def)?);
     }
     Ok(())
 }
 
-/// Drops some objects, and with `cascade` the listed ones that need them.
-fn remove<'a>(
-    catalog: &'a CatalogSnapshot,
-    mut gone: Vec<&'a ListedDef>,
-    cascade: bool,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    for def in catalog.listed() {
-        let is_needed =
-            |of: &&&ListedDef| of.kind() == ListedKind::Dictionary && search::asks(def, &of.name);
-        if let Some(needed) = gone.iter().find(is_needed).filter(|_| !gone.contains(&def)) {
-            if !cascade {
-                return Err(depended_on(&needed.described(), &def.described()));
-            }
-            let message = format!("drop cascades to {}", def.described());
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            gone.push(def);
-        }
-    }
-    for config in gone.iter().filter(|def| def.kind() == ListedKind::Configuration) {
-        if let Some(user) = search::user_of(catalog, config) {
-            let error = depended_on(&config.described(), &catalog.described(user));
-            return Err(error.with_hint("Drop that first. CASCADE does not."));
-        }
-    }
-    store(
-        catalog,
-        catalog.listed().iter().filter(|def| !gone.contains(def)).cloned().collect(),
-        change,
-    )
+pub(crate) fn remove(def: &ListedDef, change: &mut CatalogChange) {
+    change.writes.push(WriteOp::delete(codec::listed_key(def.id)));
 }
 
 /// Refuses to give an ordinary role what only a superuser may create.
@@ -92,47 +65,6 @@ pub(crate) fn check_new_owner(
         .with_hint(format!("The owner of {what} must be a superuser.")))
 }
 
-/// `DROP OWNED`: drops the objects of these roles.
-pub(crate) fn drop_owned(
-    catalog: &CatalogSnapshot,
-    roles: &[ObjectId],
-    cascade: bool,
-) -> SqlResult<CatalogChange> {
-    let is_owned = |def: &&ListedDef| def.owner.is_some_and(|owner| roles.contains(&owner));
-    let gone = Vec::from_iter(catalog.listed().iter().filter(is_owned));
-    let mut change = CatalogChange::default();
-    if !gone.is_empty() {
-        remove(catalog, gone, cascade, &mut change)?;
-    }
-    Ok(change)
-}
-
-/// Adds to a change that drops schemas the objects in them, and to one that drops functions their
-/// event triggers.
-pub(crate) fn follow_drops(
-    before: &CatalogSnapshot,
-    cascade: bool,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    if before.listed().is_empty() || change.writes.is_empty() {
-        return Ok(());
-    }
-    let left = after(before, change)?;
-    let mut gone = Vec::new();
-    for def in left.listed() {
-        match &def.body {
-            Listed::EventTrigger(trigger) if left.routine_by_id(trigger.function).is_some() => {}
-            Listed::EventTrigger(trigger) if !cascade => {
-                return Err(depended_on(&before.described(trigger.function), &def.described()));
-            }
-            Listed::EventTrigger(_) => gone.push(def),
-            Listed::Publication(_) => {}
-            _ => gone.extend(Some(def).filter(|def| !left.has_schema(def.name.schema()))),
-        }
-    }
-    remove(&left, gone, true, change)
-}
-
 impl ListedOp {
     fn find<'c>(
         &self,
@@ -144,7 +76,7 @@ impl ListedOp {
             ListedKind::Dictionary => catalog
                 .dictionary_name(name, &self.path)
                 .is_some_and(|found| catalog.find_listed(self.kind, &found, &[]).is_none()),
-            ListedKind::EventTrigger | ListedKind::Publication => false,
+            ListedKind::EventTrigger | ListedKind::Publication | ListedKind::Extension => false,
         };
         match is_built_in {
             true => Err(SqlError::unsupported(format_args!(
@@ -160,7 +92,7 @@ impl ListedOp {
         catalog: &CatalogSnapshot,
         id: ObjectId,
         body: Listed,
-    ) -> SqlResult<Vec<ListedDef>> {
+    ) -> SqlResult<ListedDef> {
         let name = self.names[0].clone();
         if is_temporary(name.schema()) {
             return Err(SqlError::unsupported(format_args!("a temporary {}", self.kind.words())));
@@ -173,18 +105,13 @@ impl ListedOp {
                 if is_search { SqlState::UNIQUE_VIOLATION } else { SqlState::DUPLICATE_OBJECT };
             return Err(SqlError::new(state, message));
         }
-        let mut all = catalog.listed().to_vec();
         // A restore may have brought oids that this cluster has yet to give out.
-        let oid = all.iter().map(|def| def.oid.saturating_add(1)).fold(id.oid(), u32::max);
-        all.push(ListedDef { oid, name, owner: self.author, comment: None, body });
-        Ok(all)
+        let others = catalog.listed().filter(|def| def.kind() != ListedKind::Extension);
+        let oid = others.map(|def| def.oid.saturating_add(1)).fold(id.oid(), u32::max);
+        Ok(ListedDef { id, oid, name, comment: None, body })
     }
 
-    fn alter(
-        &self,
-        catalog: &CatalogSnapshot,
-        change: &mut CatalogChange,
-    ) -> SqlResult<Vec<ListedDef>> {
+    fn alter(&self, catalog: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<ListedDef> {
         let name = &self.names[0];
         let old =
             self.find(catalog, name)?.ok_or_else(|| missing(self.kind.words(), name.local()))?;
@@ -212,7 +139,7 @@ impl ListedOp {
             (ListedAction::Owner(role), _) => {
                 let owner = catalog.access().expect_role(role)?.id;
                 check_new_owner(catalog, old, owner)?;
-                new.owner = Some(owner);
+                give(catalog.access(), On::Object(old.id), owner, change)?;
             }
             (ListedAction::Comment(text), _) => new.comment.clone_from(text),
             _ => return Err(SqlError::internal("an action for another kind of object")),
@@ -224,12 +151,7 @@ impl ListedOp {
         };
         let mut changed = catalog.listed_of(ListedKind::Configuration).filter(is_changed);
         changed.try_for_each(|config| search::check_unindexed(catalog, config))?;
-        Ok(catalog
-            .listed()
-            .iter()
-            .map(|def| if def == old { &new } else { def })
-            .cloned()
-            .collect())
+        Ok(new)
     }
 
     pub(crate) fn apply(
@@ -238,7 +160,7 @@ impl ListedOp {
         id: ObjectId,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
-        let all = match &self.action {
+        let def = match &self.action {
             ListedAction::CreateConfiguration(source) => self.create(
                 catalog,
                 id,
@@ -253,11 +175,10 @@ impl ListedOp {
             ListedAction::Publish(new) if self.creates() => {
                 self.create(catalog, id, new.applied(catalog, None, self.names[0].local())?)?
             }
-            ListedAction::Drop { if_exists, cascade } => {
-                let mut gone = Vec::new();
+            ListedAction::Drop { if_exists, .. } => {
                 for name in &self.names {
                     match self.find(catalog, name)? {
-                        Some(def) => gone.push(def),
+                        Some(def) => remove(def, change),
                         None => change.notices.push(skipped(
                             self.kind.words(),
                             name.local(),
@@ -265,10 +186,10 @@ impl ListedOp {
                         )?),
                     }
                 }
-                return remove(catalog, gone, *cascade, change);
+                return Ok(());
             }
             _ => self.alter(catalog, change)?,
         };
-        store(catalog, all, change)
+        put(catalog, &def, change)
     }
 }

@@ -1,5 +1,5 @@
-//! The objects that a database lists: configurations and dictionaries of text search, event
-//! triggers and publications.
+//! Statements on listed objects: configurations and dictionaries of text search, event triggers
+//! and publications. Those on extensions are in [`crate::extensions`].
 
 pub(crate) mod change;
 mod events;
@@ -9,7 +9,6 @@ mod rights;
 mod search;
 pub mod syntax;
 
-use quorate_catalog::ObjectId;
 use quorate_catalog::listed::ListedKind;
 use quorate_catalog::names::{Names, Path};
 use quorate_catalog::schemas::PG_CATALOG;
@@ -91,8 +90,6 @@ pub struct ListedOp {
     pub names: Vec<QualifiedName>,
     /// What is done.
     pub action: ListedAction,
-    /// The role that runs the statement, once it is bound.
-    author: Option<ObjectId>,
     /// The search path, once the names are resolved.
     path: Path,
 }
@@ -102,7 +99,7 @@ impl ListedOp {
         if !kind.has_schema() {
             names.iter_mut().for_each(|name| *name = QualifiedName::new(PG_CATALOG, name.local()));
         }
-        Self { kind, names, action, author: None, path: Path::default() }
+        Self { kind, names, action, path: Path::default() }
     }
 
     fn creates(&self) -> bool {
@@ -126,10 +123,6 @@ impl ListedOp {
         Ok(())
     }
 
-    pub(crate) fn bind(&mut self, author: Option<ObjectId>) {
-        self.author = author;
-    }
-
     /// The command's tag.
     pub fn tag(&self) -> &'static str {
         let [create, alter, drop] = match self.kind {
@@ -149,6 +142,7 @@ impl ListedOp {
             ListedKind::Publication => {
                 ["CREATE PUBLICATION", "ALTER PUBLICATION", "DROP PUBLICATION"]
             }
+            ListedKind::Extension => ["CREATE EXTENSION", "ALTER EXTENSION", "DROP EXTENSION"],
         };
         match self.action {
             _ if self.creates() => create,

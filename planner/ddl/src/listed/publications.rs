@@ -10,7 +10,7 @@ use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, Table
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 
-use super::change::{depended_on, store};
+use super::change::{depended_on, put};
 
 /// What a statement does with a publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -305,8 +305,8 @@ pub(crate) fn follow(
         return Ok(());
     }
     let left = after(before, change)?;
-    let mut all = left.listed().to_vec();
-    for ListedDef { name, body, .. } in &mut all {
+    for mut def in left.listed().cloned() {
+        let ListedDef { name, body, .. } = &mut def;
         let Listed::Publication(publication) = body else { continue };
         publication.schemas.retain(|home| left.name_of_home(*home).is_some());
         for mut member in std::mem::take(&mut publication.members) {
@@ -326,6 +326,7 @@ pub(crate) fn follow(
             let message = format!("drop cascades to {dependent}");
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
         }
+        put(&left, &def, change)?;
     }
-    store(&left, all, change)
+    Ok(())
 }

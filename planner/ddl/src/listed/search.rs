@@ -1,10 +1,8 @@
 //! The definitions of text search configurations and dictionaries, and what uses them.
 
+use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::listed::search::{built_in_config, mapping_of};
 use quorate_catalog::listed::{Listed, ListedDef, ListedKind};
-use quorate_catalog::references::Referrer;
-use quorate_catalog::{CatalogSnapshot, ObjectId};
-use quorate_syntax::print::literal;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::fulltext::config::{Mapping, TOKEN_TYPES};
@@ -124,25 +122,11 @@ pub(super) fn asks(config: &ListedDef, dictionary: &QualifiedName) -> bool {
         if all.iter().flatten().any(|of| of == dictionary))
 }
 
-fn names(sql: &str, config: &ListedDef) -> bool {
-    sql.contains(&format!("{}::regconfig", literal(&config.name.sql_with_schema())))
-}
-
-/// The first table, view, routine or type whose definition names a configuration.
-pub(super) fn user_of(catalog: &CatalogSnapshot, config: &ListedDef) -> Option<ObjectId> {
-    let tables = catalog.tables().map(|def| (def.id, def.texts()));
-    let views = catalog.views().map(|def| (def.id, def.texts()));
-    let routines = catalog.routines().map(|def| (def.id, def.texts()));
-    let types = catalog.types().map(|def| (def.id, def.texts()));
-    let mut all = tables.chain(views).chain(routines).chain(types);
-    all.find(|(_, texts)| texts.iter().any(|sql| names(sql, config))).map(|(id, _)| id)
-}
-
 /// Refuses to change a configuration that the entries of an index are made with.
 pub(super) fn check_unindexed(catalog: &CatalogSnapshot, config: &ListedDef) -> SqlResult<()> {
     for table in catalog.tables() {
         let mut texts = table.computed.iter().flat_map(|part| &part.generated);
-        if texts.any(|sql| names(sql, config)) {
+        if texts.any(|sql| config.is_named_in(sql)) {
             let message = format!("cannot change {} while an index uses it", config.described());
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, message)
                 .with_hint(format!("Drop the index of {}, and create it again.", table.name)));

@@ -12,7 +12,8 @@ use crate::statement::DdlOp;
 
 /// Takes the words that name a kind.
 pub(crate) fn kind(r: &mut Reader<'_>) -> Option<ListedKind> {
-    ListedKind::ALL.into_iter().find(|kind| r.take_all(&Vec::from_iter(kind.words().split(' '))))
+    let mut kinds = ListedKind::ALL.into_iter().filter(|kind| *kind != ListedKind::Extension);
+    kinds.find(|kind| r.take_all(&Vec::from_iter(kind.words().split(' '))))
 }
 
 /// A statement on one object.
@@ -129,6 +130,7 @@ pub fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         }
         (_, ListedKind::Configuration) => remap(r)?,
         (_, ListedKind::Dictionary) => ListedAction::SetOptions(dictionary_options(r)?),
+        (_, ListedKind::Extension) => return Ok(None),
     };
     r.end().map(|()| Some(on(kind, name, action)))
 }

@@ -21,7 +21,7 @@ use crate::constraints::foreign_keys;
 use crate::messages::short_name;
 use crate::tables::change::drop_table;
 use crate::types::change::ColumnBasis;
-use crate::{extensions, sequences, tables};
+use crate::{listed, sequences, tables};
 
 fn missing(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
@@ -72,11 +72,6 @@ impl SchemaOp {
                 put(&SchemaDef::new(id, SchemaName::new(&name)), change)
             }
             Self::Drop { names, if_exists, cascade } => {
-                let is_dropped =
-                    |home| names.iter().any(|name| Some(&**name) == catalog.name_of_home(home));
-                extensions::change::rewrite(catalog, change, |all| {
-                    all.retain(|def| !is_dropped(def.home))
-                })?;
                 let names = Vec::from_iter(names.iter().map(|name| SchemaName::new(name)));
                 drop(
                     catalog,
@@ -126,16 +121,9 @@ fn contents(catalog: &CatalogSnapshot, schema: &SchemaName) -> Vec<String> {
     let others = views.chain(free).chain(types).filter(|(_, name)| is_inside(name));
     let others = others.map(|(kind, name)| format!("{kind} {}", name.sql()));
     let routines = catalog.routines().filter(|def| is_inside(&def.name));
-    let is_here = |home| catalog.name_of_home(home) == Some(&schema.stored());
-    let extensions = catalog.extensions().filter(|def| is_here(def.home));
-    let extensions = extensions.map(|def| format!("extension {}", def.name));
-    let listed = catalog.listed().iter().filter(|def| is_inside(&def.name));
-    extensions
-        .chain(listed.map(|def| def.described()))
-        .chain(tables)
-        .chain(others)
-        .chain(routines.map(|def| def.described(catalog)))
-        .collect()
+    let stored = schema.stored();
+    let listed = catalog.listed_in(&stored).map(|def| def.described());
+    listed.chain(tables).chain(others).chain(routines.map(|def| def.described(catalog))).collect()
 }
 
 /// Drops schemas. In the whole catalog they may be of any database.
@@ -217,6 +205,9 @@ fn drop_contents(
         }
         change.writes.push(WriteOp::delete(codec::type_key(basis.id())));
     }
+    for schema in schemas {
+        catalog.listed_in(&schema.stored()).for_each(|def| listed::change::remove(def, change));
+    }
     let views = catalog.views().filter(|view| is_inside(&view.name)).map(|view| view.id);
     change.writes.extend(views.map(|id| WriteOp::delete(codec::view_key(id))));
     let routines = catalog.routines().filter(|def| is_inside(&def.name));
@@ -254,7 +245,7 @@ fn rename(
     if catalog.collations().any(|def| is_inside(&def.name)) {
         return Err(SqlError::unsupported("renaming a schema that has collations"));
     }
-    if catalog.listed().iter().any(|def| is_inside(&def.name)) {
+    if catalog.listed().any(|def| is_inside(&def.name)) {
         return Err(SqlError::unsupported("renaming a schema that has text search objects"));
     }
     for view in catalog.views().filter(|view| is_inside(&view.name)) {
