@@ -7,6 +7,7 @@ use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
 
 use crate::statement::DdlOp;
+use crate::subjects::Subjects;
 use crate::types::reshaping::follow_row_types;
 use crate::{comments, extensions, listed, messages, policies, renames, schemas, texts};
 
@@ -20,7 +21,18 @@ impl DdlOp {
         ids: &mut dyn FnMut() -> u64,
         now: Timestamp,
     ) -> SqlResult<CatalogChange> {
-        let mut change = self.direct_change(catalog, ids, now)?;
+        self.apply_to(catalog, &Subjects::of(self.clone().names(), catalog), system, ids, now)
+    }
+
+    pub(crate) fn apply_to(
+        &self,
+        catalog: &CatalogSnapshot,
+        subjects: &Subjects,
+        system: &dyn SystemTables,
+        ids: &mut dyn FnMut() -> u64,
+        now: Timestamp,
+    ) -> SqlResult<CatalogChange> {
+        let mut change = self.change_of(catalog, subjects, ids, now)?;
         if !self.is_of_all() {
             let notices = texts::settings_notices(&texts::new_texts(self, &change, catalog));
             change.notices.extend(notices);
@@ -37,25 +49,37 @@ impl DdlOp {
         ids: &mut dyn FnMut() -> u64,
         now: Timestamp,
     ) -> SqlResult<CatalogChange> {
+        self.change_of(catalog, &Subjects::of(self.clone().names(), catalog), ids, now)
+    }
+
+    fn change_of(
+        &self,
+        catalog: &CatalogSnapshot,
+        subjects: &Subjects,
+        ids: &mut dyn FnMut() -> u64,
+        now: Timestamp,
+    ) -> SqlResult<CatalogChange> {
         let mut change = CatalogChange { version: catalog.version(), ..CatalogChange::default() };
         match self {
-            Self::Table(op) => op.apply(catalog, ids, now, &mut change),
-            Self::Index(op) => op.apply(catalog, &mut change),
-            Self::View(op) => op.apply(catalog, ids, now, &mut change),
-            Self::Sequence(op) => op.apply(catalog, ids, &mut change),
-            Self::Type(op) => op.apply(catalog, ids, &mut change),
+            Self::Table(op) => op.apply(catalog, subjects, ids, now, &mut change),
+            Self::Index(op) => op.apply(catalog, subjects, &mut change),
+            Self::View(op) => op.apply(catalog, subjects, ids, now, &mut change),
+            Self::Sequence(op) => op.apply(catalog, subjects, ids, &mut change),
+            Self::Type(op) => op.apply(catalog, subjects, ids, &mut change),
             Self::Collation(op) => op.apply(catalog, ids, &mut change),
             Self::Extension(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Listed(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Schema(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Routine(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
-            Self::Trigger(op) => op.apply(catalog, &mut change),
-            Self::Policy(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
+            Self::Trigger(op) => op.apply(catalog, subjects, &mut change),
+            Self::Policy(op) => {
+                op.apply(catalog, subjects, ObjectId(ids()).unmarked(), &mut change)
+            }
             Self::Database(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Role(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Access(op) => op.apply(catalog, &mut change),
             Self::Comment { on, text } => {
-                comments::change::comment(catalog, on, text.as_deref(), &mut change)
+                comments::change::comment(catalog, subjects, on, text.as_deref(), &mut change)
             }
         }?;
         if matches!(self, Self::Routine(_) | Self::Type(_)) {

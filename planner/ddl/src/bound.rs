@@ -1,14 +1,15 @@
 //! A statement that is bound to the ids of its objects and to the rights that its role needs.
 
+use quorate_bind::SystemTables;
 use quorate_catalog::roles::On;
 use quorate_catalog::store::impact::schema_changed;
-use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
-use quorate_types::names::QualifiedName;
 
-use crate::names::Name;
 use crate::rights::{Needs, Origin, Requirement};
 use crate::statement::DdlOp;
+use crate::subjects::Subjects;
 
 /// A statement, or one part of it, that is ready to be applied.
 #[derive(Debug, Clone)]
@@ -18,17 +19,12 @@ pub struct BoundDdl {
     /// The role that runs it.
     pub role: ObjectId,
     origin: Origin,
-    /// The relations and types that it names. An index has the id of its table.
-    targets: Vec<(QualifiedName, ObjectId)>,
+    subjects: Subjects,
     requirements: Vec<Requirement>,
     /// The database that it was bound in.
     database: On,
     /// The stamp of the catalog that it was bound in.
     bound_in: (u64, u64),
-}
-
-fn id_of(catalog: &CatalogSnapshot, name: &QualifiedName) -> Option<ObjectId> {
-    catalog.id_of_type(name).or_else(|| Some(catalog.index(name)?.0.id))
 }
 
 impl BoundDdl {
@@ -44,17 +40,13 @@ impl BoundDdl {
         catalog: &CatalogSnapshot,
         role: ObjectId,
     ) -> Self {
-        let target = |name: Name<'_>| match name {
-            Name::Existing { name, .. } => Some((name.clone(), id_of(catalog, name)?)),
-            _ => None,
-        };
-        let targets = op.names().into_iter().filter_map(target).collect();
+        let subjects = Subjects::of(op.names(), catalog);
         let requirements = Needs::of(catalog, role, |needs| needs.statement(&op, origin));
         Self {
             op,
             role,
             origin,
-            targets,
+            subjects,
             requirements,
             database: catalog.database(),
             bound_in: catalog.stamp(),
@@ -76,16 +68,28 @@ impl BoundDdl {
         if catalog.stamp() == self.bound_in {
             return self.requirements.iter().try_for_each(check);
         }
-        let is_replaced = |(name, id): &(QualifiedName, ObjectId)| {
-            id_of(catalog, name).is_some_and(|now| now != *id)
-        };
         // A statement on roles or databases is applied to the whole catalog, which has no home.
         let is_elsewhere = catalog.home().is_some() && catalog.database() != self.database;
-        if is_elsewhere || self.targets.iter().any(is_replaced) {
+        if is_elsewhere {
             return Err(schema_changed());
         }
+        self.subjects.still_in(catalog)?;
         // The statement may reach more objects now, for example by `CASCADE`.
         let now = Needs::of(catalog, self.role, |needs| needs.statement(&self.op, self.origin));
         now.iter().try_for_each(check)
+    }
+
+    /// [`DdlOp::apply`] for the objects that the statement is bound to.
+    ///
+    /// # Errors
+    /// Those of the statement; `40001` if a name now stands for another object.
+    pub fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        system: &dyn SystemTables,
+        ids: &mut dyn FnMut() -> u64,
+        now: Timestamp,
+    ) -> SqlResult<CatalogChange> {
+        self.op.apply_to(catalog, &self.subjects.still_in(catalog)?, system, ids, now)
     }
 }

@@ -3,7 +3,7 @@
 //! 1. [`syntax`] reads a statement into a [`DdlOp`], without a catalog.
 //! 2. `names` resolves its names, and [`bind`] gives its texts their stored form.
 //! 3. `parts` expands it, for example to the partitions of its table. Each part becomes a
-//!    [`BoundDdl`], with the ids of its objects and the [`rights`] that it needs.
+//!    [`BoundDdl`], with the ids of its `subjects` and the [`rights`] that it needs.
 //! 4. [`locks`] finds the locks that it needs, by a trial run.
 //! 5. [`apply`] computes its change of a snapshot. `dependents` adds what is dropped with it, and
 //!    `renames` the texts that name what it renames.
@@ -42,6 +42,7 @@ pub mod schemas;
 pub mod sequences;
 mod statement;
 mod steps;
+mod subjects;
 pub mod syntax;
 pub mod tables;
 mod texts;

@@ -114,8 +114,9 @@ impl Trial {
         let mut before = catalog.clone();
         for part in bound.op.parts(catalog)? {
             let origin = bound.origin_of(&part);
-            BoundDdl::with_origin(part.clone(), origin, &before, bound.role).check(&before)?;
-            let change = part.apply(&before, system, &mut ids, Timestamp::ZERO)?;
+            let bound = BoundDdl::with_origin(part.clone(), origin, &before, bound.role);
+            bound.check(&before)?;
+            let change = bound.apply(&before, system, &mut ids, Timestamp::ZERO)?;
             let mut next = after(&before, &change)?;
             if let Some(work) = change.work {
                 next = finished(&next, work, Timestamp::ZERO)?;

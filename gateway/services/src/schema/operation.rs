@@ -88,7 +88,7 @@ impl Operation {
         let (mut change, owner) = match self {
             Self::Statement { bound, .. } => {
                 let BoundDdl { op, role, .. } = &**bound;
-                (op.apply(catalog, &System, &mut ids, inputs.now)?, op.maker(catalog, *role)?)
+                (bound.apply(catalog, &System, &mut ids, inputs.now)?, op.maker(catalog, *role)?)
             }
             Self::Step(step) => (step.apply(catalog, &System, inputs.now)?, FIRST),
         };

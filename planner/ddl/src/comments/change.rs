@@ -11,27 +11,29 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::Commented;
+use crate::subjects::Subjects;
 
 pub(crate) fn comment(
     catalog: &CatalogSnapshot,
+    subjects: &Subjects,
     on: &Commented,
     text: Option<&str>,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let text = text.filter(|text| !text.is_empty()).map(str::to_owned);
     if let Commented::Table(name) | Commented::Column(name, _) = on
-        && let Some(view) = catalog.view(name)
+        && let Some(view) = subjects.get(name).view(catalog)
     {
         return on_view(view, on, text, change);
     }
     let table = match on {
         Commented::Table(name) => {
-            let mut table = TableDef::clone(catalog.expect_table(name)?);
+            let mut table = TableDef::clone(subjects.get(name).expect_table(catalog)?);
             table.comment = text;
             table
         }
         Commented::Column(name, column) => {
-            let mut table = TableDef::clone(catalog.expect_table(name)?);
+            let mut table = TableDef::clone(subjects.get(name).expect_table(catalog)?);
             let found = table.columns.iter_mut().find(|c| !c.hidden && c.name == *column);
             let found = found.ok_or_else(|| {
                 let message = format!("column \"{column}\" of relation \"{name}\" does not exist");
@@ -41,7 +43,7 @@ pub(crate) fn comment(
             table
         }
         Commented::Index(name) => {
-            let Some((table, index)) = catalog.index(name) else {
+            let Some((table, index)) = subjects.get(name).index(catalog) else {
                 return Err(SqlError::undefined_relation(name));
             };
             let mut table = TableDef::clone(table);
@@ -55,7 +57,7 @@ pub(crate) fn comment(
             table
         }
         Commented::Constraint(name, of) => {
-            let mut table = TableDef::clone(catalog.expect_table(of)?);
+            let mut table = TableDef::clone(subjects.get(of).expect_table(catalog)?);
             let check = table.checks.iter_mut().find(|c| c.name == *name).map(|c| &mut c.comment);
             let key = table.foreign_keys.iter_mut().find(|key| key.name == *name);
             let check = check.or(key.map(|key| &mut key.comment));

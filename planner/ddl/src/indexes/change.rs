@@ -20,6 +20,7 @@ use super::{IndexOp, NewExpression, NewIndex, NewPart, PartOf, rebuilds};
 use crate::constraints::{NewKey, foreign_keys};
 use crate::messages::{exists, missing, short_name};
 use crate::partitions;
+use crate::subjects::{Subject, Subjects};
 
 /// Columns an index may have (PostgreSQL's own limit).
 const COLUMNS_MAX: usize = 32;
@@ -28,19 +29,22 @@ impl IndexOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        subjects: &Subjects,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
-            Self::Create(new) => new.create(catalog, change),
+            Self::Create(new) => new.create(catalog, subjects.get(&new.table), change),
             Self::Rebuild { index, if_stale: true, .. }
-                if catalog.index(index).is_some_and(|(_, found)| !found.stale) =>
+                if subjects.get(index).index(catalog).is_some_and(|(_, found)| !found.stale) =>
             {
                 Ok(())
             }
-            Self::Rebuild { index, online, .. } => rebuilds::begin(catalog, index, *online, change),
-            Self::Drop { names, if_exists, .. } => {
-                names.iter().try_for_each(|name| drop(catalog, name, *if_exists, change))
+            Self::Rebuild { index, online, .. } => {
+                rebuilds::begin(catalog, subjects.get(index), *online, change)
             }
+            Self::Drop { names, if_exists, .. } => names
+                .iter()
+                .try_for_each(|name| drop(catalog, subjects.get(name), *if_exists, change)),
         }
     }
 }
@@ -92,9 +96,10 @@ impl NewIndex {
     pub(crate) fn create(
         &self,
         catalog: &CatalogSnapshot,
+        subject: Subject<'_>,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
-        let mut table = TableDef::clone(catalog.expect_table(&self.table)?);
+        let mut table = TableDef::clone(subject.expect_table(catalog)?);
         let name = match &self.name {
             Some(name) => table.name.with_local(&short_name(name)),
             None => free_name(catalog, &table, &self.names(), "idx"),
@@ -313,12 +318,13 @@ pub(crate) fn add_constraint(
 /// `DROP INDEX`
 pub(crate) fn drop(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     if_exists: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let Some((table, index)) = catalog.index(name) else {
-        if catalog.is_taken(name) {
+    let name = subject.name;
+    let Some((table, index)) = subject.index(catalog) else {
+        if subject.is_relation() {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("\"{name}\" is not an index"),

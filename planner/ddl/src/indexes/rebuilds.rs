@@ -10,15 +10,16 @@ use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 
 use crate::messages::under_way;
+use crate::subjects::Subject;
 
 /// Adds the copy of an index. An index that no longer exists needs none.
 pub(crate) fn begin(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     online: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let Some((table, index)) = catalog.index(name) else { return Ok(()) };
+    let Some((table, index)) = subject.index(catalog) else { return Ok(()) };
     if index.is_being_built() || table.indexes.iter().any(|copy| copy.replaces == Some(index.id)) {
         return Err(under_way(&table.name));
     }
@@ -27,7 +28,7 @@ pub(crate) fn begin(
     table.next_index_id += 1;
     table.indexes.push(IndexDef {
         id,
-        name: free_name(catalog, &table, name.local(), "ccnew"),
+        name: free_name(catalog, &table, subject.name.local(), "ccnew"),
         state: if online { IndexState::DeleteOnly } else { IndexState::Building },
         replaces: Some(index.id),
         constraint: false,

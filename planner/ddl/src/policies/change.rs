@@ -7,6 +7,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::{Clauses, PolicyAction, PolicyOp};
 use crate::messages;
+use crate::subjects::{Subject, Subjects};
 
 impl Clauses {
     fn apply(&self, catalog: &CatalogSnapshot, policy: &mut PolicyDef) -> SqlResult<()> {
@@ -35,13 +36,14 @@ impl PolicyOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        subjects: &Subjects,
         id: ObjectId,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         let is_missing = |error: &SqlError| {
             [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_OBJECT].contains(&error.sqlstate)
         };
-        match self.changed(catalog, id) {
+        match self.changed(catalog, subjects.get(&self.table), id) {
             Ok(None) => Ok(()),
             Ok(Some(table)) => changed(table, change),
             Err(error) if self.if_exists && is_missing(&error) => {
@@ -59,15 +61,20 @@ impl PolicyOp {
     }
 
     /// The table after the statement; `None` if it stays as it is.
-    fn changed(&self, catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<Option<TableDef>> {
+    fn changed(
+        &self,
+        catalog: &CatalogSnapshot,
+        subject: Subject<'_>,
+        id: ObjectId,
+    ) -> SqlResult<Option<TableDef>> {
         let name = self.table.local();
-        if catalog.table(&self.table).is_none_or(|table| table.materialized.is_some())
-            && catalog.is_taken(&self.table)
+        if subject.table(catalog).is_none_or(|table| table.materialized.is_some())
+            && subject.is_relation()
         {
             let message = format!("\"{name}\" is not a table");
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        let old = catalog.expect_table(&self.table)?;
+        let old = subject.expect_table(catalog)?;
         let place = |policy: &String| {
             old.rules.policies.iter().position(|known| known.name == *policy).ok_or_else(|| {
                 let message = format!("policy \"{policy}\" for table \"{name}\" does not exist");

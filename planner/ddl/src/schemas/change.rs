@@ -19,7 +19,6 @@ use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 use super::SchemaOp;
 use crate::constraints::foreign_keys;
 use crate::messages::short_name;
-use crate::tables::change::drop_table;
 use crate::types::change::ColumnBasis;
 use crate::{listed, sequences, tables};
 
@@ -215,9 +214,8 @@ fn drop_contents(
     let names: Vec<QualifiedName> = tables.iter().map(|table| table.name.clone()).collect();
     foreign_keys::before_drop(catalog, &names, true, change)?;
     for table in tables {
-        match table.materialized {
-            Some(_) => tables::change::remove(catalog, table, change),
-            None => drop_table(catalog, &table.name, false, change)?,
+        if !change.tables.contains(&table.id) {
+            tables::change::remove(catalog, table, change);
         }
     }
     let free = catalog.sequences().filter(|def| is_inside(&def.name) && def.owner.is_none());

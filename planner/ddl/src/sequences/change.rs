@@ -14,11 +14,13 @@ use quorate_types::names::QualifiedName;
 
 use super::{SequenceOp, SequenceOptions};
 use crate::messages::{exists, missing, shortened};
+use crate::subjects::{Subject, Subjects};
 
 impl SequenceOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        subjects: &Subjects,
         ids: &mut dyn FnMut() -> u64,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
@@ -27,11 +29,11 @@ impl SequenceOp {
                 create(catalog, name, *if_not_exists, options, ObjectId(ids()).unmarked(), change)
             }
             Self::Alter { name, if_exists, options } => {
-                alter(catalog, name, *if_exists, options, change)
+                alter(catalog, subjects.get(name), *if_exists, options, change)
             }
-            Self::Drop { names, if_exists, .. } => {
-                names.iter().try_for_each(|name| drop(catalog, name, *if_exists, change))
-            }
+            Self::Drop { names, if_exists, .. } => names
+                .iter()
+                .try_for_each(|name| drop(catalog, subjects.get(name), *if_exists, change)),
         }
     }
 }
@@ -159,12 +161,13 @@ pub(crate) fn create(
 /// `ALTER SEQUENCE`
 pub(crate) fn alter(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     if_exists: bool,
     options: &SequenceOptions,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let Some(before) = catalog.sequence(name) else {
+    let name = subject.name;
+    let Some(before) = subject.sequence(catalog) else {
         return missing("relation", name, if_exists, change);
     };
     let mut def = options.apply(before.clone(), false)?;
@@ -242,11 +245,12 @@ fn renamed(default: &str, from: &QualifiedName, to: &QualifiedName) -> Option<St
 /// `DROP SEQUENCE`
 pub(crate) fn drop(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     if_exists: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let Some(def) = catalog.sequence(name) else {
+    let name = subject.name;
+    let Some(def) = subject.sequence(catalog) else {
         return missing("sequence", name, if_exists, change);
     };
     forget(def, change);

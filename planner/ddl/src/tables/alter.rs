@@ -29,6 +29,7 @@ use crate::constraints::foreign_keys::{self, NewForeignKey};
 use crate::constraints::{NewCheck, NewKey};
 use crate::indexes::change::add_constraint;
 use crate::messages::{short_name, under_way};
+use crate::subjects::Subject;
 use crate::triggers::change::{drop_triggers_of, rename_in_triggers, trigger_reads};
 use crate::types::reshaping;
 use crate::{partitions, schemas, sequences};
@@ -417,7 +418,13 @@ fn set_identity(
     table.columns[at].identity = new.identity.or(Some(always));
     let def = sequences::change::owned(catalog, table.id, Some(table.columns[at].id)).next();
     let def = def.ok_or_else(|| SqlError::unsupported("altering an identity as it is added"))?;
-    sequences::change::alter(catalog, &def.name, false, &new.options, change)
+    sequences::change::alter(
+        catalog,
+        Subject::named(catalog, &def.name),
+        false,
+        &new.options,
+        change,
+    )
 }
 
 fn drop_identity(

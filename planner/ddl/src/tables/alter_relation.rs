@@ -10,16 +10,18 @@ use quorate_types::names::QualifiedName;
 use super::{Alteration, alter};
 use crate::messages::{exists, missing, short_name};
 use crate::sequences;
+use crate::subjects::Subject;
 
 /// Alters a relation of any kind.
 pub(crate) fn alter(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     (if_exists, alterations): (bool, &[Alteration]),
     ids: &mut dyn FnMut() -> u64,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    if !catalog.is_taken(name) {
+    let name = subject.name;
+    if !subject.is_relation() {
         return missing("relation", name, if_exists, change);
     }
     // Each alteration of a view starts from the stored definition, and would undo the others.
@@ -28,7 +30,7 @@ pub(crate) fn alter(
     if sets_options && alterations.len() > 1 {
         return Err(SqlError::unsupported("changing the options of a view beside other actions"));
     }
-    if let Some(table) = catalog.table(name) {
+    if let Some(table) = subject.table(catalog) {
         if sets_options {
             return Err(wrong_kind(name, "view"));
         }
@@ -37,23 +39,23 @@ pub(crate) fn alter(
     alterations.iter().try_for_each(|alteration| match alteration {
         Alteration::Only | Alteration::Nothing | Alteration::Then(_) => Ok(()),
         Alteration::Rename(to) => rename(catalog, name, name.with_local(&short_name(to)), change),
-        Alteration::SetSchema(schema) if catalog.index(name).is_none() => {
+        Alteration::SetSchema(schema) if subject.index(catalog).is_none() => {
             match names::moved_name(catalog, name, schema)? {
                 same if same == *name => Ok(()),
                 to => rename(catalog, name, to, change),
             }
         }
-        Alteration::RenameColumn(from, to) if let Some(view) = catalog.view(name) => {
+        Alteration::RenameColumn(from, to) if let Some(view) = subject.view(catalog) => {
             rename_column(view, (from, &short_name(to)), change)
         }
-        Alteration::SetViewOptions(options) if let Some(view) = catalog.view(name) => {
+        Alteration::SetViewOptions(options) if let Some(view) = subject.view(catalog) => {
             let mut view = ViewDef::clone(view);
             options.apply(&mut view);
             change.writes.push(codec::put_view(&view)?);
             Ok(())
         }
         // The last of them writes what all of them change.
-        Alteration::SetDefault(..) if let Some(view) = catalog.view(name) => {
+        Alteration::SetDefault(..) if let Some(view) = subject.view(catalog) => {
             set_defaults(view, alterations, change)
         }
         _ => Err(wrong_kind(name, "table")),

@@ -24,11 +24,13 @@ use crate::messages::{exists, missing, short_name, shortened};
 use crate::partitions::change::make_partition;
 use crate::sequences;
 use crate::sequences::SequenceOptions;
+use crate::subjects::{Subject, Subjects};
 
 impl TableOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        subjects: &Subjects,
         ids: &mut dyn FnMut() -> u64,
         now: Timestamp,
         change: &mut CatalogChange,
@@ -37,7 +39,9 @@ impl TableOp {
             Self::Create { .. } => create_table(catalog, self, ids, now, change),
             Self::Drop { names, if_exists, cascade } => {
                 foreign_keys::before_drop(catalog, names, *cascade, change)?;
-                names.iter().try_for_each(|name| drop_table(catalog, name, *if_exists, change))
+                names.iter().try_for_each(|name| {
+                    drop_table(catalog, subjects.get(name), *if_exists, change)
+                })
             }
             Self::Truncate { names, only, restart, cascade } => {
                 refuse_partitioned(catalog, only)?;
@@ -45,14 +49,24 @@ impl TableOp {
                 truncate_all(catalog, &names, *restart, (ids, now), change)
             }
             Self::SetOptions { table, if_exists, options } => {
-                set_options(catalog, table, *if_exists, options, change)
+                set_options(catalog, subjects.get(table), *if_exists, options, change)
             }
-            Self::Alter { table, if_exists, alterations } => {
-                alter_relation::alter(catalog, table, (*if_exists, alterations), ids, change)
-            }
+            Self::Alter { table, if_exists, alterations } => alter_relation::alter(
+                catalog,
+                subjects.get(table),
+                (*if_exists, alterations),
+                ids,
+                change,
+            ),
             Self::AlterRelation { tag, name, if_exists, alterations } => {
                 alter_relation::check_kind(catalog, name, tag)?;
-                alter_relation::alter(catalog, name, (*if_exists, alterations), ids, change)
+                alter_relation::alter(
+                    catalog,
+                    subjects.get(name),
+                    (*if_exists, alterations),
+                    ids,
+                    change,
+                )
             }
         }
     }
@@ -174,18 +188,18 @@ pub(super) fn table_of(catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<Tab
 
 pub(crate) fn set_options(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     if_exists: bool,
     options: &TableOptions,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    if let Some((table, index)) = catalog.index(name) {
+    if let Some((table, index)) = subject.index(catalog) {
         return set_index_parameters(table, index.id, options, change);
     }
-    let before = match catalog.expect_table(name) {
+    let before = match subject.expect_table(catalog) {
         Ok(table) => table,
         // Views and sequences have no storage to record anything of.
-        Err(_) if catalog.is_taken(name) && !options.recordings.is_empty() => return Ok(()),
+        Err(_) if subject.is_relation() && !options.recordings.is_empty() => return Ok(()),
         Err(missing) if if_exists => {
             let skipped = format!("{}, skipping", missing.message);
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, skipped));
@@ -331,22 +345,23 @@ fn restart_sequences(catalog: &CatalogSnapshot, table: ObjectId, change: &mut Ca
     }
 }
 
-pub(crate) fn drop_table(
+fn drop_table(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     if_exists: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
+    let name = subject.name;
     let wrong = |hint: Option<&str>| {
         let message = format!("\"{name}\" is not a table");
         let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
         Err(hint.into_iter().fold(error, SqlError::with_hint))
     };
-    let Some(table) = catalog.table(name) else {
-        if catalog.view(name).is_some() {
+    let Some(table) = subject.table(catalog) else {
+        if subject.view(catalog).is_some() {
             return wrong(Some("Use DROP VIEW to remove a view."));
         }
-        if catalog.is_taken(name) {
+        if subject.is_relation() {
             return wrong(None);
         }
         return missing("table", name, if_exists, change);

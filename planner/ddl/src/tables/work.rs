@@ -15,6 +15,7 @@ use crate::indexes;
 use crate::indexes::rebuilds;
 use crate::messages::under_way;
 use crate::steps::Step;
+use crate::subjects::Subject;
 
 /// The catalog as it will be when pending work is complete.
 ///
@@ -184,7 +185,12 @@ pub(crate) fn take_back(
                     table.forget_unused_parts();
                     changed(table, change)
                 }
-                Some(found) => indexes::change::drop(catalog, &found.name, true, change),
+                Some(found) => indexes::change::drop(
+                    catalog,
+                    Subject::named(catalog, &found.name),
+                    true,
+                    change,
+                ),
                 None => Ok(()),
             }
         }

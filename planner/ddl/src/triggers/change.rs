@@ -18,6 +18,7 @@ use sqlparser::ast::{Expr, Ident};
 
 use super::{NewTrigger, TriggerAction, TriggerOp, switches};
 use crate::messages;
+use crate::subjects::{Subject, Subjects};
 
 fn error<T>(state: SqlState, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(state, message))
@@ -159,13 +160,15 @@ impl TriggerOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        subjects: &Subjects,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
+        let subject = subjects.get(&self.table);
         let changed = match &self.action {
             TriggerAction::Enable(switched, enabled) => {
-                switches::apply(self, (switched, *enabled), catalog, change).map(|()| None)
+                switches::apply(self, (switched, *enabled), catalog, subject, change).map(|()| None)
             }
-            _ => self.changed(catalog),
+            _ => self.changed(catalog, subject),
         };
         match changed {
             Ok(None) => Ok(()),
@@ -193,10 +196,14 @@ impl TriggerOp {
         }
     }
 
-    pub(crate) fn table(&self, catalog: &CatalogSnapshot) -> SqlResult<Arc<TableDef>> {
-        let table = match catalog.view(&self.table) {
+    pub(crate) fn table(
+        &self,
+        catalog: &CatalogSnapshot,
+        subject: Subject<'_>,
+    ) -> SqlResult<Arc<TableDef>> {
+        let table = match subject.view(catalog) {
             Some(view) => Arc::new(view.as_table()),
-            None => Arc::clone(catalog.expect_table(&self.table)?),
+            None => Arc::clone(subject.expect_table(catalog)?),
         };
         let is_allowed = match &self.action {
             TriggerAction::Create(new) if table.is_view() => new.fits_view()?,
@@ -218,8 +225,12 @@ impl TriggerOp {
     }
 
     /// The table with its new triggers; `None` if they stay as they are.
-    pub(crate) fn changed(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<TableDef>> {
-        let old = &self.table(catalog)?;
+    pub(crate) fn changed(
+        &self,
+        catalog: &CatalogSnapshot,
+        subject: Subject<'_>,
+    ) -> SqlResult<Option<TableDef>> {
+        let old = &self.table(catalog, subject)?;
         let mut table = TableDef::clone(old);
         let place = |name: &String| {
             old.rules

@@ -11,6 +11,7 @@ use quorate_types::error::SqlResult;
 
 use super::{Switched, TriggerOp};
 use crate::messages;
+use crate::subjects::Subject;
 
 impl Switched {
     fn includes(&self, trigger: &TriggerDef) -> bool {
@@ -23,9 +24,10 @@ pub(super) fn apply(
     op: &TriggerOp,
     (switched, enabled): (&Switched, Enabled),
     catalog: &CatalogSnapshot,
+    subject: Subject<'_>,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let table = op.table(catalog)?;
+    let table = op.table(catalog, subject)?;
     if let Switched::Named(name) = switched
         && !table.rules.triggers.iter().any(|trigger| trigger.name == *name)
         && !catalog.row_triggers(&table).iter().any(|(_, trigger)| trigger.name == *name)

@@ -17,14 +17,16 @@ use quorate_types::simple::composite::{RowDef, RowType};
 use super::change::{resolved, taken};
 use super::{FieldChange, TypeAlteration, reshaping};
 use crate::messages::short_name;
+use crate::subjects::Subject;
 
 pub(crate) fn alter(
     catalog: &CatalogSnapshot,
-    (name, is_domain): (&QualifiedName, bool),
+    (subject, is_domain): (Subject<'_>, bool),
     alteration: &TypeAlteration,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let before = catalog.user_type(name).ok_or_else(|| undefined_type(name))?;
+    let name = subject.name;
+    let before = subject.user_type(catalog).ok_or_else(|| undefined_type(name))?;
     let wrong =
         |kind| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("{name} is not {kind}")));
     let mut def = TypeDef::clone(before);

@@ -15,12 +15,14 @@ use quorate_types::simple::composite::RowType;
 
 use super::{DropMode, NewKind, TypeOp};
 use crate::messages::shortened;
+use crate::subjects::Subjects;
 use crate::tables;
 
 impl TypeOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        subjects: &Subjects,
         ids: &mut dyn FnMut() -> u64,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
@@ -32,7 +34,7 @@ impl TypeOp {
                 create(catalog, name, kind, id, change)
             }
             Self::Alter { name, alteration, domain } => {
-                super::alter::alter(catalog, (name, *domain), alteration, change)
+                super::alter::alter(catalog, (subjects.get(name), *domain), alteration, change)
             }
             Self::Drop { names, mode } => drop_types(catalog, names, *mode, change),
         }

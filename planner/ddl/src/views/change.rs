@@ -17,6 +17,7 @@ use quorate_types::names::QualifiedName;
 
 use super::{NewQuery, NewRelation, RelationKind, ViewOp};
 use crate::messages::{exists, missing, short_name, shortened};
+use crate::subjects::{Subject, Subjects};
 use crate::tables;
 use crate::tables::{NewColumn, stored_key};
 
@@ -36,6 +37,7 @@ impl ViewOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        subjects: &Subjects,
         ids: &mut dyn FnMut() -> u64,
         now: Timestamp,
         change: &mut CatalogChange,
@@ -44,13 +46,14 @@ impl ViewOp {
             Self::Create(new) => new.create(catalog, ids, now, change),
             Self::Drop { names, if_exists, materialized, .. } => drop(
                 catalog,
+                subjects,
                 names,
                 Dropping { if_exists: *if_exists, materialized: *materialized },
                 change,
             ),
             Self::Refresh { name, concurrently, with_data } => refresh(
                 catalog,
-                name,
+                subjects.get(name),
                 Refreshing { concurrently: *concurrently, with_data: *with_data },
                 (ObjectId(ids()), now),
                 change,
@@ -200,6 +203,7 @@ fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
 /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
 fn drop(
     catalog: &CatalogSnapshot,
+    subjects: &Subjects,
     names: &[QualifiedName],
     Dropping { if_exists, materialized }: Dropping,
     change: &mut CatalogChange,
@@ -207,9 +211,10 @@ fn drop(
     const TABLE: &str = "Use DROP TABLE to remove a table.";
     let mut ids = Vec::new();
     for name in names {
-        let table = catalog.table(name);
+        let subject = subjects.get(name);
+        let table = subject.table(catalog);
         let of_query = table.filter(|table| table.materialized.is_some());
-        ids.push(match (materialized, catalog.view(name), of_query) {
+        ids.push(match (materialized, subject.view(catalog), of_query) {
             (false, Some(view), _) => view.id,
             (true, _, Some(table)) => table.id,
             (true, Some(_), _) => {
@@ -243,12 +248,13 @@ fn drop(
 /// `REFRESH MATERIALIZED VIEW`: new storage, to be filled by its query.
 fn refresh(
     catalog: &CatalogSnapshot,
-    name: &QualifiedName,
+    subject: Subject<'_>,
     Refreshing { concurrently, with_data }: Refreshing,
     (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let table = catalog.expect_table(name)?;
+    let name = subject.name;
+    let table = subject.expect_table(catalog)?;
     let Some(stored) = &table.materialized else {
         let message = format!("\"{name}\" is not a materialized view");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
