@@ -187,13 +187,16 @@ fn drop_contents(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let is_inside = |name: &QualifiedName| schemas.contains(name.parent());
-    let tables: Vec<&Arc<TableDef>> =
-        catalog.tables().filter(|table| is_inside(&table.name)).collect();
+    // A partition goes with its table, whatever its own schema is.
+    let is_dropped = |table: &&Arc<TableDef>| {
+        is_inside(&table.name) || catalog.ancestors(table).any(|parent| is_inside(&parent.name))
+    };
+    let tables: Vec<&Arc<TableDef>> = catalog.tables().filter(is_dropped).collect();
     for basis in ColumnBasis::all(catalog).into_iter().filter(|basis| is_inside(basis.name())) {
         // A collation is known by its name, which another database may use too.
         let is_beside = |name: &QualifiedName| name.database() == basis.name().database();
         let mut others =
-            catalog.tables().filter(|table| !is_inside(&table.name) && is_beside(&table.name));
+            catalog.tables().filter(|table| !is_dropped(table) && is_beside(&table.name));
         if let Some(table) = others.find(|table| table.columns.iter().any(|c| basis.is_of(c))) {
             let word = basis.word();
             let name = basis.name().sql();
