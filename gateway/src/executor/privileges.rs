@@ -160,8 +160,8 @@ impl Privileges {
     /// `42501`; `22023` for an unknown role.
     pub(super) fn check_setting(&self, setting: &str, value: &str) -> Result<(), SqlError> {
         let name = setting.to_ascii_lowercase();
-        let is_restricted =
-            name.starts_with("log_") && !name.contains('.') || name == "session_replication_role";
+        let is_restricted = name.starts_with("log_") && !name.contains('.')
+            || ["session_replication_role", "lo_compat_privileges"].contains(&name.as_str());
         if is_restricted && !self.is_superuser() {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
@@ -312,6 +312,21 @@ impl Privileges {
         })
     }
 
+    /// Refuses to drop a role that the session acts as. A role that may drop none gets that error.
+    fn check_not_in_use(&self, name: &str) -> Result<(), SqlError> {
+        let access = self.catalog.access();
+        let may_drop =
+            access.role(self.role).is_some_and(|role| role.can.superuser || role.can.create_role);
+        let which = match access.role_named(name).filter(|_| may_drop).map(|role| role.id) {
+            // The first role has an error of its own.
+            Some(FIRST) => return Ok(()),
+            Some(id) if id == self.role => "current",
+            Some(id) if id == self.session_user => "session",
+            _ => return Ok(()),
+        };
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, format!("{which} user cannot be dropped")))
+    }
+
     /// Completes a schema change for this session: records the issuing role, and replaces a
     /// password by its verifier.
     ///
@@ -341,6 +356,9 @@ impl Privileges {
             }
             DdlOp::Role(RoleOp::Set { setting: Some(name), .. }) => {
                 self.check_setting(name, NO_ROLE)?
+            }
+            DdlOp::Role(RoleOp::Drop { names, .. }) => {
+                names.iter().try_for_each(|name| self.check_not_in_use(name))?;
             }
             DdlOp::Role(role) => {
                 if let Some(password) = role.password()

@@ -482,9 +482,10 @@ impl SequenceAccess for Access {
     }
 
     fn last(&self) -> Result<i64, SqlError> {
-        let last = self.session.last.lock();
-        let value = last.of.and_then(|of| last.values.get(&of)).copied();
-        value.ok_or_else(|| no_value("lastval is not yet defined in this session".into()))
+        let of =
+            self.session.last.lock().of.filter(|id| self.catalog.sequence_by_id(*id).is_some());
+        let of = of.ok_or_else(|| no_value("lastval is not yet defined in this session".into()))?;
+        self.current(SequenceName::Oid(of.oid()))
     }
 
     fn place(

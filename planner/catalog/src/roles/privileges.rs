@@ -4,6 +4,7 @@
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
+use super::predefined::READ_ALL_STATS;
 use super::{BuiltIn, On, Rights, Sort, denied};
 use crate::ids::{ColumnId, ObjectId};
 use crate::names::is_temporary;
@@ -39,13 +40,18 @@ impl Need {
 
 /// The system tables that only superusers may read, with the ids by which a [`Need`] names them.
 /// No object has such an id.
-pub const SECRET_TABLES: [(ObjectId, &str); 5] = [
+pub const SECRET_TABLES: [(ObjectId, &str); 7] = [
     (ObjectId(u64::MAX - 1), "pg_authid"),
     (ObjectId(u64::MAX - 2), "pg_shadow"),
     (ObjectId(u64::MAX - 3), "pg_statistic"),
     (ObjectId(u64::MAX - 4), "pg_statistic_ext_data"),
     (ObjectId(u64::MAX - 5), "pg_user_mapping"),
+    (ObjectId(u64::MAX - 6), MEMORY_VIEWS[0]),
+    (ObjectId(u64::MAX - 7), MEMORY_VIEWS[1]),
 ];
+
+/// The secret tables that the members of `pg_read_all_stats` may read too.
+const MEMORY_VIEWS: [&str; 2] = ["pg_backend_memory_contexts", "pg_shmem_allocations"];
 
 /// Fails with `42501`.
 pub fn lacks(message: &str) -> SqlResult<()> {
@@ -75,6 +81,9 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
             continue;
         }
         if let Some((_, name)) = SECRET_TABLES.iter().find(|(id, _)| *id == need.relation) {
+            if MEMORY_VIEWS.contains(name) && access.has_rights_of(who, READ_ALL_STATS) {
+                continue;
+            }
             return Err(denied("table", name));
         }
         let Some((sort, word, name)) = relation(catalog, need.relation) else {

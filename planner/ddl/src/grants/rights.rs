@@ -22,7 +22,11 @@ impl Needs<'_> {
         match op {
             // The grantor is checked for each object when the grant is applied.
             AccessOp::Grant { on: Objects::Later { makers, .. }, .. } => {
-                makers.iter().for_each(|name| self.gives_to(name))
+                makers.iter().for_each(|name| self.gives_to(name));
+                // Only a superuser's statement may be skipped, as that of a dump is.
+                let missing =
+                    makers.iter().filter_map(|name| catalog.access().expect_role(name).err());
+                missing.for_each(|error| self.any_of([], error));
             }
             AccessOp::Grant { on: Objects::Named(_, names), .. } => {
                 names.iter().for_each(|name| self.names(name))

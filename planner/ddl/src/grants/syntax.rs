@@ -73,7 +73,13 @@ fn members(revoke: bool, admin: bool, r: &mut Reader<'_>) -> SqlResult<Parsed> {
     }
     let _ = r.take("cascade") || r.take("restrict");
     r.end()?;
-    Ok(Parsed::Change(DdlOp::Role(RoleOp::Members { roles: of, members, revoke, admin })))
+    Ok(Parsed::Change(DdlOp::Role(RoleOp::Members {
+        roles: of,
+        members,
+        revoke,
+        admin,
+        alters_group: false,
+    })))
 }
 
 fn privileges(r: &mut Reader<'_>) -> SqlResult<Vec<Named>> {

@@ -105,7 +105,7 @@ impl RoleOp {
                 }
                 Ok(())
             }
-            Self::Members { roles, members, revoke, admin } => {
+            Self::Members { roles, members, revoke, admin, alters_group: _ } => {
                 let of = roles.iter().map(|name| access.expect_role(name).map(|role| role.id));
                 let of = of.collect::<SqlResult<Vec<_>>>()?;
                 for member in members {

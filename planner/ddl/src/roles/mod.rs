@@ -119,6 +119,8 @@ pub enum RoleOp {
         revoke: bool,
         /// `ADMIN OPTION`
         admin: bool,
+        /// The statement is written as `ALTER GROUP`.
+        alters_group: bool,
     },
 }
 

@@ -100,7 +100,16 @@ impl Needs<'_> {
                 }
                 self.any_of([Right::CreatesRoles], refusal("permission denied to drop role"));
             }
-            RoleOp::Members { roles, .. } => roles.iter().for_each(|of| self.grants_role(of)),
+            RoleOp::Members { roles, alters_group, .. } => {
+                roles.iter().for_each(|of| self.grants_role(of));
+                if *alters_group {
+                    let hint = "With ADMIN OPTION, use GRANT and REVOKE.";
+                    self.any_of(
+                        [Right::CreatesRoles],
+                        refusal("permission denied to alter role").with_hint(hint),
+                    );
+                }
+            }
         }
     }
 }

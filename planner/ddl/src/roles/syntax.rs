@@ -106,6 +106,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<RoleOp> {
             members: roles(r)?,
             revoke: drop,
             admin: false,
+            alters_group: true,
         });
     }
     let mut options = RoleOptions::default();

@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use quorate_bind::tree::{Body, Bound};
 use quorate_bind::{Binder, ViewBase};
-use quorate_catalog::names::public_alone;
+use quorate_catalog::names::{Names, public_alone};
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::object_in;
 use quorate_catalog::views::lookup::reading;
 use quorate_catalog::views::{Materialized, Reads, ViewDef};
-use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, user_type_name};
 use quorate_proto::Timestamp;
+use quorate_syntax::deparse::unnested;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
-use sqlparser::ast::Statement;
+use sqlparser::ast::{self, SelectItem, SetExpr, Statement};
 
 use super::options::ViewOptions;
 use super::{NewRelation, RelationKind, ViewOp};
@@ -60,11 +61,42 @@ pub(crate) fn bound_by(binder: Binder<'_>, sql: &str) -> SqlResult<Bound> {
     Ok(bound)
 }
 
+/// For the first columns of a query, the domain without constraints that each is cast to. Such a
+/// cast leaves no trace in the bound query.
+fn plain_domains(query: &ast::Query, build: &Build<'_>) -> Vec<Option<ObjectId>> {
+    let domain_of = |expr: &ast::Expr| {
+        let ast::Expr::Cast { data_type: ast::DataType::Custom(name, _), .. } = unnested(expr)
+        else {
+            return None;
+        };
+        let name = user_type_name(name, Names::new(build.catalog, build.path))?;
+        let def = build.catalog.user_type(&name)?;
+        let is_plain =
+            def.domain()?.levels().all(|level| level.nullable && level.checks.is_empty());
+        is_plain.then_some(def.id)
+    };
+    let column = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
+            Some(domain_of(expr))
+        }
+        _ => None,
+    };
+    match &*query.body {
+        SetExpr::Query(inner) => plain_domains(inner, build),
+        SetExpr::Select(select) => select.projection.iter().map_while(column).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// Finds out the columns of a query and what it reads, and gives that of a view its stored form.
 pub(crate) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> {
     let query = &mut new.query;
     let bound = bound(&query.sql, &Reads::new(), build)?;
     query.domains = bound.domains();
+    if new.kind == RelationKind::Table {
+        let casts = plain_domains(&*quorate_syntax::tree::query(&query.sql)?, build);
+        query.domains.iter_mut().zip(casts).for_each(|(known, cast)| *known = known.or(cast));
+    }
     query.bytewise = bound.results.iter().flatten().map(|column| column.is_bytewise).collect();
     query.columns =
         bound.results.into_iter().flatten().map(|column| (column.name, column.ty)).collect();
