@@ -209,7 +209,10 @@ impl Privileges {
     /// # Errors
     /// `42501`
     pub(super) fn check_needs(&self, needs: &[Need]) -> Result<(), SqlError> {
-        self.check(|catalog, role| check_needs(catalog, role, needs))
+        self.check(|catalog, role| check_needs(catalog, role, needs))?;
+        self.newer
+            .iter()
+            .try_for_each(|newer| newer.check_unrestricted_since(&self.catalog, self.role))
     }
 
     /// Checks that the current role may use the schema of a name.

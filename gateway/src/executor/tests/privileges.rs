@@ -287,6 +287,21 @@ async fn a_revoke_applies_to_the_next_statement_of_an_open_transaction() {
 }
 
 #[tokio::test]
+async fn the_first_revoke_on_a_built_in_function_reaches_an_open_transaction() {
+    let mut first = superuser().await;
+    let mut nobody = session(&first.gateway);
+    let call = "SELECT md5(random()::text)";
+    let begin = format!("SET ROLE nobody; BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1; {call}");
+    run(&mut nobody, &begin).await.unwrap();
+    run(&mut first, "REVOKE ALL ON FUNCTION md5(text) FROM PUBLIC").await.unwrap();
+    let error = run(&mut nobody, call).await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
+    run(&mut nobody, "ROLLBACK").await.unwrap();
+    let error = run(&mut nobody, call).await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE);
+}
+
+#[tokio::test]
 async fn the_client_is_sent_is_superuser_when_the_role_changes() {
     let mut first = superuser().await;
     for (statement, value) in [("SET ROLE nobody", "off"), ("RESET ROLE", "on")] {

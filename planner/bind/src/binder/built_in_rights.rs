@@ -2,8 +2,10 @@
 //! whose grants the database has changed, so other calls cost nothing when they run.
 
 use quorate_catalog::ObjectId;
+use quorate_catalog::built_in::{PG_CAST, PG_PROC, Row, operator_taking};
 use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::roles::privileges::Need;
+use quorate_types::PgType;
 
 use super::Binder;
 use super::access::Access;
@@ -53,6 +55,32 @@ impl Binder<'_> {
             let written =
                 Arguments { positional: args.to_vec(), named: Vec::new(), is_variadic: false };
             self.require_overloads(name, &written, role_of);
+        }
+    }
+
+    /// The same for the function of an extension's operator or cast. The others cannot be revoked.
+    fn require_behind(&mut self, row: Option<Row>, column: &str) {
+        let function = row.filter(|row| row.extension().is_some()).map(|row| row.number(column));
+        if let Some(function) = function.and_then(|oid| PG_PROC.get(oid)) {
+            self.require_built_in(&BuiltIn::function(function), None);
+        }
+    }
+
+    /// Records that the statement uses an operator.
+    pub(super) fn require_operator(&mut self, symbol: &str, operands: [PgType; 2]) {
+        if self.is_restricted() {
+            self.require_behind(operator_taking(symbol, operands), "oprcode");
+        }
+    }
+
+    /// Records that the statement converts a value.
+    pub(super) fn require_cast(&mut self, from: PgType, to: PgType) {
+        if self.is_restricted() {
+            let is_meant = |row: &Row| {
+                [from.oid(), to.oid()]
+                    == ["castsource", "casttarget"].map(|side| row.number::<u32>(side))
+            };
+            self.require_behind(PG_CAST.rows().find(is_meant), "castfunc");
         }
     }
 

@@ -62,6 +62,7 @@ impl Binder<'_> {
         if from == to || to == PgType::Unknown {
             return Ok(expr);
         }
+        self.require_cast(from, to);
         if let PgType::Wide(precision, scale) = to {
             let number = self.convert(expr, to.plain(), is_explicit)?;
             return self.call(

@@ -158,6 +158,7 @@ impl Binder<'_> {
         if let Some(op) = comparison(symbol) {
             return self.compare(op, left, right);
         }
+        self.require_operator(symbol, [left.ty, right.ty]);
         let plain = symbol.strip_prefix('!').unwrap_or(symbol);
         if matches!(plain, "~~" | "~~*" | "~" | "~*") {
             return Ok(negated_if(plain != symbol, self.pattern_match(symbol, left, right)?));
@@ -237,6 +238,7 @@ impl Binder<'_> {
             }
         };
         let ty = comparable(&left.as_arg(), &right.as_arg(), symbol)?.without_modifier();
+        self.require_operator(symbol, [ty, ty]);
         let mut side = |expr: Expr| match Comparator::of(expr.ty, ty) {
             Some(_) => Ok(expr),
             None => self.convert(expr, ty, false).map(|converted| relabelled(converted, ty)),

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_catalog::built_in::{PG_OPERATOR, Row};
+use quorate_catalog::built_in::operator_taking;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::{TableDef, extensions};
@@ -28,15 +28,7 @@ fn extension_of(symbol: &str, operands: [PgType; 2]) -> Option<&'static str> {
     if operands.iter().any(|ty| Precision::of(*ty).is_some()) {
         return Some("vector");
     }
-    let fits = |(ty, side): (&PgType, &str), row: Row| match ty {
-        PgType::Unknown => true,
-        PgType::Varchar(_) => row.number::<u32>(side) == PgType::Text.oid(),
-        _ => row.number::<u32>(side) == ty.oid(),
-    };
-    let takes =
-        |row: &Row| operands.iter().zip(["oprleft", "oprright"]).all(|side| fits(side, *row));
-    // PostgreSQL's own operators come first.
-    PG_OPERATOR.named(symbol).find(takes)?.extension()
+    operator_taking(symbol, operands)?.extension()
 }
 
 fn nested(expr: Expr) -> Box<Expr> {

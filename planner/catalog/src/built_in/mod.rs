@@ -102,3 +102,16 @@ pub fn operator(symbol: &str, operands: [u32; 2]) -> Option<u32> {
     let takes = |row: &Row| ["oprleft", "oprright"].map(|side| row.number::<u32>(side)) == operands;
     PG_OPERATOR.named(symbol).find(takes).map(Row::oid)
 }
+
+/// The operator that takes exactly these operands. A literal fits every type.
+pub fn operator_taking(symbol: &str, operands: [PgType; 2]) -> Option<Row> {
+    let fits = |(ty, side): (&PgType, &str), row: Row| match ty {
+        PgType::Unknown => true,
+        PgType::Varchar(_) => row.number::<u32>(side) == PgType::Text.oid(),
+        _ => row.number::<u32>(side) == ty.oid(),
+    };
+    let takes =
+        |row: &Row| operands.iter().zip(["oprleft", "oprright"]).all(|side| fits(side, *row));
+    // PostgreSQL's own operators come first.
+    PG_OPERATOR.named(symbol).find(takes)
+}

@@ -57,7 +57,7 @@ impl<'a> Names<'a> {
         Self { catalog: Some(catalog), path, is_resolved: false }
     }
 
-    /// The same for a text that may be stored resolved. No later object changes its meaning.
+    /// The same for a text that may be stored resolved, whose built-in types come first.
     #[must_use]
     pub fn resolved_if(self, is_resolved: bool) -> Self {
         Self { is_resolved, ..self }

@@ -1,7 +1,7 @@
 //! Privileges on built-in functions and languages. The first role owns them. Everybody may use one,
 //! until a database records other grants for it.
 
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::grants::first_grants;
 use super::privileges::Need;
@@ -108,6 +108,26 @@ impl CatalogSnapshot {
         let def = AccessDef { grants: Some(grants), ..access.row_of(on) };
         access.set_rights(on, Some(def));
         access
+    }
+
+    /// Checks that a role has not lost a built-in object whose grants an older catalog does not
+    /// record. Statements that are bound in that one do not tell whether they use it.
+    ///
+    /// # Errors
+    /// `40001`
+    pub fn check_unrestricted_since(&self, older: &Self, who: ObjectId) -> SqlResult<()> {
+        let mut all = self.built_in_grants().iter().map(|entry| &entry.object);
+        let is_lost = |object: &&BuiltIn| {
+            older.grants_on(object).is_none()
+                && !self.access().is_superuser(who)
+                && self.check_built_in(who, object).is_err()
+        };
+        let Some(object) = all.find(is_lost) else { return Ok(()) };
+        let word = object.word();
+        let name = object.name();
+        let message = format!("{word} {name} was revoked while the transaction was running");
+        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+            .with_hint("The transaction might succeed if retried."))
     }
 
     /// Checks that a role, which is no superuser, may use a built-in object.

@@ -65,7 +65,7 @@ fn functions(
 }
 
 /// Refuses to take from `PUBLIC` a function of `pg_catalog` that an operator or a cast would still
-/// call. Those of extensions pass, because dumps revoke all of them.
+/// call. The operators and casts of extensions check the privilege.
 pub(super) fn check_revocable(object: &BuiltIn) -> SqlResult<()> {
     let BuiltIn::Function { name, extension: None, .. } = object else { return Ok(()) };
     let Some(function) = PG_PROC.named(name).find(|row| BuiltIn::function(*row) == *object) else {

@@ -4,7 +4,7 @@ use quorate_bind::tree::Kind;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{columns_of, quoted};
 use quorate_catalog::partitions::{Bound, Edge};
-use quorate_catalog::{DefaultExpr, TableDef};
+use quorate_catalog::{ColumnDef, DefaultExpr, TableDef};
 use quorate_rows::Formula;
 use quorate_syntax::print::literal;
 use quorate_txn::keys::prefix_end;
@@ -14,15 +14,18 @@ use quorate_types::text::to_text;
 use quorate_types::{FormatSettings, PgType, RowType, keyenc, style};
 
 use super::NewBound;
-use crate::bind;
 use crate::bind::Build;
+use crate::{bind, texts};
 
 /// Appends the key of a value, and rewrites its text so that every session reads the same value.
 /// Returns whether the value is NULL.
 fn key_of(build: &Build<'_>, sql: &mut String, ty: PgType, key: &mut Vec<u8>) -> SqlResult<bool> {
     let encoded = ty;
     let ty = ty.without_locale();
-    let expr = bind::settle_default(&mut DefaultExpr { sql: sql.clone() }, "bound", ty, build)?;
+    let mut stored = DefaultExpr { sql: sql.clone() };
+    let expr = bind::settle_default(&mut stored, "bound", ty, build)?;
+    let column = ColumnDef { default: Some(stored), ..texts::column_of("bound", ty) };
+    build.check_calls(&build.plain().default(&column)?)?;
     if expr.needs_session() || expr.contains(&|part| matches!(part.kind, Kind::Session(_))) {
         return Err(SqlError::unsupported("a partition bound that depends on the session"));
     }
