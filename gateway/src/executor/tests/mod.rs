@@ -3,6 +3,7 @@
 mod altering;
 mod damage;
 mod earlier;
+mod entries;
 mod features;
 mod garbage;
 mod implicit;

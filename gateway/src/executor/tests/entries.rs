@@ -1,0 +1,101 @@
+//! Listed objects behave alike as entries of their database's row and with rows of their own.
+
+use std::sync::atomic::Ordering;
+
+use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::catalog::store::entries::database_of_entry;
+use quorate_proto::Feature;
+
+use super::*;
+
+const CREATE: &str = "CREATE ROLE keeper; CREATE ROLE heir; CREATE TABLE t (id int PRIMARY KEY);
+    GRANT ALL ON DATABASE quorate TO keeper, heir; ALTER TABLE t OWNER TO keeper;
+    CREATE SCHEMA s; GRANT ALL ON SCHEMA s TO PUBLIC;
+    CREATE FUNCTION noted() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
+    CREATE EVENT TRIGGER noted ON sql_drop EXECUTE FUNCTION noted(); SET ROLE keeper;
+    CREATE EXTENSION hstore SCHEMA s; CREATE PUBLICATION p FOR TABLE t;
+    CREATE TEXT SEARCH DICTIONARY s.d (TEMPLATE = simple);
+    CREATE TEXT SEARCH CONFIGURATION s.c (COPY = simple);
+    ALTER TEXT SEARCH CONFIGURATION s.c ALTER MAPPING FOR word WITH s.d; RESET ROLE";
+
+const CHANGES: [&str; 9] = [
+    "CREATE DATABASE copy TEMPLATE quorate",
+    "ALTER DATABASE copy RENAME TO other",
+    "CREATE DATABASE third TEMPLATE other",
+    "REASSIGN OWNED BY keeper TO heir",
+    "DROP DATABASE third",
+    "BEGIN; CREATE PUBLICATION q; ALTER PUBLICATION q OWNER TO heir; DROP PUBLICATION p; COMMIT",
+    "DROP TEXT SEARCH DICTIONARY s.d CASCADE",
+    "DROP FUNCTION noted CASCADE",
+    "DROP OWNED BY heir",
+];
+
+/// Each listed object with its database and owner.
+fn objects(whole: &CatalogSnapshot) -> Vec<String> {
+    let all = whole.all_listed().map(|def| {
+        let owner = whole.access().name_of(whole.owner_of_listed(def));
+        format!("{}: {} of {owner}", def.name.database().unwrap_or("quorate"), def.described())
+    });
+    let mut all = Vec::from_iter(all);
+    all.sort();
+    all
+}
+
+/// A session in a cluster of some format that has the objects.
+async fn with_objects(format: u32) -> (Arc<FakeNode>, Executor) {
+    let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+    let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    node.format.store(format, Ordering::Relaxed);
+    let gateway = gateway(&node, &clock);
+    gateway.catalog().refresh().await.unwrap();
+    let mut client = session(&gateway);
+    run(&mut client, CREATE).await.unwrap();
+    (node, client)
+}
+
+/// The objects of a catalog that is read from its rows. The gateway's own must have the same.
+async fn stored(client: &Executor, are_entries: bool) -> Vec<String> {
+    let txn = quorate_kvclient::Txn::begin(client.gateway.kv().clone(), false);
+    let read = quorate_services::schema::reading::read(&txn).await.unwrap();
+    assert_eq!(objects(&read), objects(&client.gateway.catalog().current()));
+    assert!(read.all_listed().all(|def| database_of_entry(def.id).is_some() == are_entries));
+    objects(&read)
+}
+
+#[tokio::test]
+async fn statements_do_the_same_to_entries_as_to_rows() {
+    let format = Feature::ListedDefinitions.format();
+    let (_, mut old) = with_objects(format - 1).await;
+    let (_, mut new) = with_objects(format).await;
+    for sql in CHANGES {
+        for client in [&mut old, &mut new] {
+            run(client, sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+        }
+        assert_eq!(stored(&old, true).await, stored(&new, false).await, "{sql}");
+    }
+    let left = [
+        "other: event trigger noted of quorate",
+        "other: extension hstore of keeper",
+        "other: publication p of keeper",
+        "other: text search configuration s.c of keeper",
+        "other: text search dictionary s.d of keeper",
+    ];
+    assert_eq!(stored(&old, true).await, left);
+}
+
+#[tokio::test]
+async fn entries_keep_their_owners_and_oids_when_they_get_rows() {
+    let format = Feature::ListedDefinitions.format();
+    let (node, mut client) = with_objects(format - 1).await;
+    run(&mut client, CHANGES[0]).await.unwrap();
+    let oids = |client: &Executor| {
+        Vec::from_iter(client.gateway.catalog().current().all_listed().map(|def| def.oid))
+    };
+    let before = (stored(&client, true).await, oids(&client));
+    assert_eq!(before.0.len(), 10);
+    client.gateway.schema.upgrade().await.unwrap();
+    assert_eq!(stored(&client, true).await, before.0);
+    node.format.store(format, Ordering::Relaxed);
+    client.gateway.schema.upgrade().await.unwrap();
+    assert_eq!((stored(&client, false).await, oids(&client)), before);
+}
