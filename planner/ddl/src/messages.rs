@@ -34,7 +34,7 @@ pub(crate) fn missing(
     allowed: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let relations = ["table", "relation", "view", "materialized view"];
+    let relations = ["table", "relation", "view", "materialized view", "sequence"];
     let state = if relations.contains(&kind) {
         SqlState::UNDEFINED_TABLE
     } else {

@@ -17,7 +17,8 @@
 //!
 //! These tables are too small for most plans. So [`paths`] compares a larger one with its twin.
 //! [`scenarios`] adds foreign keys, modifiers, volatile calls, time zones and the batch engine.
-//! [`rights`] adds roles, owners and stored expressions. [`catalog`] compares the system tables.
+//! [`rights`] adds roles, owners and stored expressions, and [`objects`] every kind of definition.
+//! [`catalog`] compares the system tables.
 
 pub mod answer;
 pub mod catalog;
@@ -26,6 +27,7 @@ pub mod example;
 mod grammar;
 pub mod maker;
 pub mod more_types;
+pub mod objects;
 pub mod options;
 pub mod pair;
 pub mod paths;

@@ -19,8 +19,8 @@ usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
                    which is on the server of --postgres if that is given
   --scenarios ROUNDS
                    compare foreign keys, modifiers, volatile calls, time zones and large tables
-  --rights ROUNDS  compare whose rights apply; replaces the roles ra, rb and rc and the schemas
-                   s1 and s2
+  --rights ROUNDS  compare whose rights apply; replaces the roles ra, rb and rc, the schemas
+                   s1 and s2, and the databases rights_a, rights_b and rights_c
   --catalog ROUNDS compare the system tables and dumps; replaces the database compared and the
                    roles ca, cb, cd and \"C c\"
   --help           this text

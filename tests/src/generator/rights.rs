@@ -1,7 +1,7 @@
 //! Compares Quorate with PostgreSQL on whose rights and names apply: random roles, grants and
 //! owners, and definitions with an expression in each place where one can stand.
 //!
-//! The statements follow the grammar in `rights.txt`.
+//! The statements follow the grammar in `rights.txt`. Some scenarios are those of [`objects`].
 
 use std::io;
 use std::ops::Range;
@@ -11,6 +11,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 
 use super::grammar::{Grammar, outcome};
+use super::objects;
 use super::paths::Findings;
 use super::session::Session;
 use crate::wire::Url;
@@ -19,6 +20,13 @@ const ROLES: &str = "ra, rb, rc";
 
 /// The definitions, uses and changes of one scenario.
 const STEPS: usize = 16;
+
+/// One scenario in so many is about the kinds of objects.
+const OBJECTS_EVERY: u64 = 5;
+
+/// Takes back what a scenario has changed of the privileges on built-in objects.
+const BUILT_IN_GRANTS: &str = "GRANT ALL ON FUNCTION min(text), generate_series(int, int) \
+    TO PUBLIC; GRANT ALL ON LANGUAGE sql TO PUBLIC; DROP OWNED BY ra, rb, rc CASCADE";
 
 /// What the routines have recorded.
 const RECORDS: &str = "SELECT who FROM s1.log UNION ALL SELECT who || '!' FROM s2.log";
@@ -32,8 +40,7 @@ const AS_SUPERUSER: [&str; 4] =
 
 /// The statements that make the schemas, as one text.
 fn schemas(grammar: &mut Grammar) -> String {
-    let mut all =
-        vec![format!("DROP SCHEMA IF EXISTS s1, s2 CASCADE; REVOKE {ROLES} FROM {ROLES}")];
+    let mut all = vec![format!("REVOKE {ROLES} FROM {ROLES}")];
     for schema in ["s1", "s2"] {
         for line in grammar.rules["schema"].clone() {
             all.push(grammar.statement(line).replace('@', schema));
@@ -68,7 +75,7 @@ fn steps(grammar: &mut Grammar) -> Vec<String> {
     statements.chain(AS_SUPERUSER).chain([RECORDS]).map(str::to_owned).collect()
 }
 
-async fn must_run(sessions: &mut [Session; 2], sql: &str) -> io::Result<()> {
+pub(super) async fn must_run(sessions: &mut [Session; 2], sql: &str) -> io::Result<()> {
     for session in sessions {
         if let Some((code, message)) = session.run(sql).await?.error {
             return Err(io::Error::other(format!("{sql}: {code} {message}")));
@@ -84,11 +91,18 @@ pub async fn compare(urls: [&Url; 2], seed: u64, scenarios: Range<u64>) -> io::R
         (urls.map(|url| Session::new(url, Arc::default())), Findings::default());
     let roles = ROLES.split(", ").map(|role| format!("CREATE ROLE {role}"));
     let cleaning = format!("DROP SCHEMA IF EXISTS s1, s2 CASCADE; DROP ROLE IF EXISTS {ROLES}");
+    objects::drop_databases(&mut sessions).await?;
     for sql in [cleaning.clone()].into_iter().chain(roles) {
         must_run(&mut sessions, &sql).await?;
     }
     for scenario in scenarios {
-        let mut grammar = Grammar::new(include_str!("rights.txt"), seed ^ scenario << 32);
+        let seed = seed ^ scenario << 32;
+        if scenario % OBJECTS_EVERY == 0 {
+            must_run(&mut sessions, &format!("REVOKE {ROLES} FROM {ROLES}")).await?;
+            objects::compare(urls, &mut sessions, (scenario, seed), &mut findings).await?;
+            continue;
+        }
+        let mut grammar = Grammar::new(include_str!("rights.txt"), seed);
         let (schemas, steps) = (schemas(&mut grammar), steps(&mut grammar));
         must_run(&mut sessions, &schemas).await?;
         for (done, sql) in steps.iter().enumerate() {
@@ -108,6 +122,7 @@ pub async fn compare(urls: [&Url; 2], seed: u64, scenarios: Range<u64>) -> io::R
                 break;
             }
         }
+        must_run(&mut sessions, &format!("DROP SCHEMA s1, s2 CASCADE; {BUILT_IN_GRANTS}")).await?;
     }
     must_run(&mut sessions, &cleaning).await.map(|()| findings)
 }

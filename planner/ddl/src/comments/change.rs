@@ -108,7 +108,9 @@ fn on_owned(
 ) -> SqlResult<()> {
     let is_built_in = || match sort {
         Sort::Type => PG_TYPE.named(name.local()).next().is_some() || catalog.is_taken(name),
-        Sort::Collation => catalog.collation(name).is_ok(),
+        Sort::Collation => {
+            catalog.made_collation(name).is_none() && catalog.collation(name).is_ok()
+        }
         _ => false,
     };
     let on = match catalog.object(sort, name) {

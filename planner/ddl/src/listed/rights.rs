@@ -26,7 +26,13 @@ impl Needs<'_> {
             }
             let refusal = not_owner(op.kind.words(), def.name.local());
             let owner = catalog.owner_of_listed(def);
-            self.any_of([Right::Inherits(owner)], refusal);
+            let owns = |needs: &mut Self| needs.any_of([Right::Inherits(owner)], refusal);
+            match op.action {
+                ListedAction::Drop { .. } if op.kind.has_schema() => {
+                    self.unless_owner_of(def.name.schema(), owns)
+                }
+                _ => owns(self),
+            }
             if let ListedAction::Owner(role) = &op.action {
                 self.gives_in_schema(def.name.schema(), owner, role);
             }
