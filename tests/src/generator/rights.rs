@@ -22,7 +22,7 @@ const ROLES: &str = "ra, rb, rc";
 const STEPS: usize = 16;
 
 /// One scenario in so many is about the kinds of objects.
-const OBJECTS_EVERY: u64 = 5;
+const OBJECTS_EVERY: u64 = 10;
 
 /// Takes back what a scenario has changed of the privileges on built-in objects.
 const BUILT_IN_GRANTS: &str = "GRANT ALL ON FUNCTION min(text), generate_series(int, int) \

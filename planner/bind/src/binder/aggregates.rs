@@ -36,7 +36,7 @@ pub(super) fn refuse_clauses(name: &str, call: &Call<'_>) -> SqlResult<()> {
 
 /// Refuses a type that cannot be sorted or grouped. `operator` says which is needed. Unlike in
 /// PostgreSQL, `json` can, by its text.
-pub(super) fn check_key(ty: PgType, operator: &str) -> SqlResult<()> {
+fn check_key(ty: PgType, operator: &str) -> SqlResult<()> {
     if can_be_key(ty) || ty == PgType::Json {
         return Ok(());
     }
@@ -53,6 +53,12 @@ pub(super) fn untyped() -> SqlError {
 }
 
 impl Binder<'_> {
+    /// Checks that equal values of a type can be found, as in `GROUP BY` or `DISTINCT`.
+    pub(super) fn check_equality(&mut self, ty: PgType) -> SqlResult<()> {
+        self.require_operator("=", [ty; 2]);
+        check_key(ty, "equality")
+    }
+
     /// A sort key for a bound expression.
     pub(super) fn sort_key(&mut self, expr: Expr, direction: Direction) -> SqlResult<SortKey> {
         let expr = self.known(expr)?;
@@ -150,7 +156,7 @@ impl Binder<'_> {
                 let is_distinct = call.is_distinct;
                 let ty = fold.result.ty;
                 let mut keys = args.iter().filter(|_| is_distinct);
-                keys.try_for_each(|arg| check_key(arg.ty, "equality"))?;
+                keys.try_for_each(|arg| self.check_equality(arg.ty))?;
                 let plain = AggregateCall::plain(Fold::NAME, args, ty);
                 self.register(AggregateCall {
                     is_distinct,
@@ -180,7 +186,7 @@ impl Binder<'_> {
         let is_distinct = call.is_distinct;
         let (args, ty) = self.resolve_aggregate(name, args, call)?;
         if is_distinct {
-            args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
+            args.iter().try_for_each(|arg| self.check_equality(arg.ty))?;
         }
         self.register(AggregateCall { name, args, ty, is_distinct, filter, order, fold: None })
     }

@@ -2,7 +2,7 @@
 //! whose grants the database has changed, so other calls cost nothing when they run.
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::built_in::{PG_CAST, PG_PROC, Row, operator_taking};
+use quorate_catalog::built_in::{PG_CAST, PG_OPERATOR, PG_PROC, Row, operator_taking};
 use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::roles::privileges::Need;
 use quorate_types::PgType;
@@ -10,7 +10,7 @@ use quorate_types::PgType;
 use super::Binder;
 use super::access::Access;
 use super::overloads::Arguments;
-use super::precedence::meant_rows;
+use super::precedence::{meant_rows, takes};
 use crate::tree::Expr;
 
 impl Binder<'_> {
@@ -69,7 +69,13 @@ impl Binder<'_> {
     /// Records that the statement uses an operator.
     pub(super) fn require_operator(&mut self, symbol: &str, operands: [PgType; 2]) {
         if self.is_restricted() {
-            self.require_behind(operator_taking(symbol, operands), "oprcode");
+            let sides = ["oprleft", "oprright"];
+            let fits = |row: &Row| {
+                operands.iter().zip(sides).all(|(ty, side)| takes(row.number(side), *ty))
+            };
+            let row =
+                operator_taking(symbol, operands).or_else(|| PG_OPERATOR.named(symbol).find(fits));
+            self.require_behind(row, "oprcode");
         }
     }
 

@@ -1,12 +1,14 @@
 //! Collations. One of a language is a part of an expression's type, and an explicit one is also a
 //! [`Kind::Collate`], which takes precedence over those of columns.
 
-use quorate_catalog::collations::collated;
+use quorate_catalog::collations::{collated, missing};
+use quorate_catalog::roles::{On, Rights};
 use quorate_functions::cast::is_text;
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
 use quorate_types::collation::{BYTEWISE, Collated, Collation};
 use quorate_types::error::{SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast;
 
 use super::locale::IMPLICIT_BYTEWISE;
@@ -15,11 +17,27 @@ use crate::places::name_parts;
 use crate::tree::{Expr, Kind};
 
 impl Binder<'_> {
+    /// A statement that writes a collation's schema needs `USAGE` on it, and finds none of another.
+    fn check_collation_schema(&mut self, name: &QualifiedName) -> SqlResult<()> {
+        let catalog = self.context.catalog;
+        let Ok(On::Object(id) | On::Public(id)) = catalog.schema_object(name.schema()) else {
+            return Ok(());
+        };
+        self.require(id, Rights::USAGE, None);
+        match catalog.made_collation(name) {
+            Some(def) if def.name != *name => Err(missing(name)),
+            _ => Ok(()),
+        }
+    }
+
     /// `expr COLLATE name`
     pub(super) fn collate(&mut self, expr: &ast::Expr, name: &ast::ObjectName) -> SqlResult<Expr> {
         let (value, parts) = (self.expr(expr)?, name_parts(name));
         let full = self.names().of_collation(&parts)?;
         let collation = self.context.catalog.collation(&full)?;
+        if parts.len() > 1 && !self.reader.is_stored {
+            self.check_collation_schema(&full)?;
+        }
         if self.reader.depth == 0 && !self.reader.is_resolved {
             collation.iter().try_for_each(Collation::check_options)?;
         }

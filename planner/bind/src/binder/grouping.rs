@@ -4,7 +4,6 @@ use quorate_types::PgType;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
-use super::aggregates::check_key;
 use super::items::{Item, Place};
 use super::query::Output;
 use super::select::Listed;
@@ -157,7 +156,7 @@ impl Binder<'_> {
                 "window functions are not allowed in GROUP BY",
             );
         }
-        check_key(key.ty, "equality")?;
+        self.check_equality(key.ty)?;
         Ok(keys.iter().position(|expr| *expr == key).unwrap_or_else(|| {
             keys.push(key);
             keys.len() - 1

@@ -166,6 +166,7 @@ impl Binder<'_> {
         if let Some(name) =
             trigrams::function_of(symbol).filter(|_| are_texts(symbol, [&left, &right]))
         {
+            self.require_operator(symbol, [PgType::Text; 2]);
             return self.call(name, vec![left, right]);
         }
         match operator_function(symbol) {

@@ -33,6 +33,7 @@ impl Binder<'_> {
                 self.fixed_expr((sql, place), item, Self::declared_value)
             };
             let keys: Vec<Expr> = by.keys.iter().map(key).collect::<SqlResult<_>>()?;
+            let needs_of_keys = self.accesses.len();
             if of.bound == Bound::Default {
                 let others = catalog.partitions(parent.id).filter(|other| other.id != table.id);
                 let others = others.filter_map(|other| other.partition_of.as_ref());
@@ -41,6 +42,8 @@ impl Binder<'_> {
             } else {
                 all.push(self.within(&of.bound, &keys)?);
             }
+            // As in an index, keys are compared without the privilege on an operator.
+            self.accesses.truncate(needs_of_keys);
             table = parent;
         }
         self.locale = of_database;

@@ -188,7 +188,7 @@ fn fit(catalog: &CatalogSnapshot, written: &Arguments, parameters: &[u32]) -> Fi
 }
 
 /// Whether a parameter of the type with this oid takes a value without a cast.
-fn takes(parameter: u32, ty: PgType) -> bool {
+pub(super) fn takes(parameter: u32, ty: PgType) -> bool {
     let is_array = element_of(ty).is_some();
     match PG_TYPE.get(parameter).map_or("", |row| row.text("typname")) {
         _ if ty == PgType::Unknown || ty.oid() == parameter => true,

@@ -7,7 +7,6 @@ use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, SetExpr};
 
-use super::aggregates::check_key;
 pub(super) use super::items::Output;
 use super::items::{Attribute, Item, Place, Stored};
 use super::parts::{Query, keeps_duplicates};
@@ -292,7 +291,7 @@ impl Binder<'_> {
             let (values, output) =
                 self.unified_column(word, first.name, vec![first.expr, second.expr])?;
             if is_distinct || operator != SetOperator::Append {
-                check_key(output.expr.ty, "equality")?;
+                self.check_equality(output.expr.ty)?;
             }
             lists.iter_mut().zip(values).for_each(|(list, value)| list.push(value));
             outputs.push(output);

@@ -10,7 +10,6 @@ use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::order::Direction;
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind};
 
-use super::aggregates::check_key;
 use super::expr::unnested;
 use super::grouping::{Grouping, values_of};
 use super::items::{At, Level, Place, Stored};
@@ -290,7 +289,7 @@ impl Binder<'_> {
         distinct
             .iter()
             .flat_map(|(keys, _)| keys)
-            .try_for_each(|key: &Expr| check_key(key.ty, "equality"))?;
+            .try_for_each(|key: &Expr| self.check_equality(key.ty))?;
         Ok(Finish { order, distinct })
     }
 

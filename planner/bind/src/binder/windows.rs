@@ -10,7 +10,7 @@ use quorate_types::PgType;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, WindowFrameBound, WindowSpec};
 
-use super::aggregates::{check_key, is_ordered_set};
+use super::aggregates::is_ordered_set;
 use super::items::Place;
 use super::parts::Call;
 use super::{Binder, error};
@@ -101,7 +101,7 @@ impl Binder<'_> {
         let mut window = self.in_place(place, |binder| {
             let partition = binder.exprs(partition_by)?.into_iter().map(|expr| binder.known(expr));
             let partition: Vec<Expr> = partition.collect::<SqlResult<_>>()?;
-            partition.iter().try_for_each(|expr| check_key(expr.ty, "equality"))?;
+            partition.iter().try_for_each(|expr| binder.check_equality(expr.ty))?;
             Ok(Window { partition, order: binder.sort_keys(order_by)? })
         })?;
         let order = window.order.iter_mut().map(|key| &mut key.expr);
@@ -270,7 +270,7 @@ impl Binder<'_> {
         let filter = self.filter_of(call)?;
         let Call { is_distinct, ignores_nulls, .. } = *call;
         if is_distinct {
-            args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
+            args.iter().try_for_each(|arg| self.check_equality(arg.ty))?;
         }
         let ty = match fold {
             Some(_) => result,

@@ -342,7 +342,7 @@ impl Binder<'_> {
         for (output, (first, next)) in outputs.iter().zip(start.into_iter().zip(step)) {
             let (ty, both) = (output.expr.ty, [first.expr, next.expr]);
             if is_distinct {
-                super::aggregates::check_key(ty, "equality")?;
+                self.check_equality(ty)?;
             }
             for (list, value) in lists.iter_mut().zip(both) {
                 list.push(self.convert(value, ty, false)?);

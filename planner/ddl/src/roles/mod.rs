@@ -134,6 +134,7 @@ impl RoleOp {
             Self::SetInDatabase { .. } => "ALTER DATABASE",
             Self::Drop { .. } => "DROP ROLE",
             Self::SetForAll { .. } => "ALTER SYSTEM",
+            Self::Members { alters_group: true, .. } => "ALTER ROLE",
             Self::Members { revoke: true, .. } => "REVOKE ROLE",
             Self::Members { .. } => "GRANT ROLE",
         }
