@@ -242,6 +242,22 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Takes a table out of a publication if its row filter names a dropped object.
+    fn row_filters(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
+        for (def, _) in self.before.publications() {
+            let mut left = def.clone();
+            let may_go =
+                |part| matches!(part, Part::RowFilter(table) if !self.gone.contains(&table));
+            for (part, needed) in self.remove_parts(&mut left, may_go) {
+                let Part::RowFilter(table) = part else { continue };
+                let table = self.before.described(table);
+                self.found.push((format!("publication of {table} in {}", def.described()), needed));
+            }
+            change.writes.extend((left != *def).then(|| codec::put_listed(&left)).transpose()?);
+        }
+        Ok(())
+    }
+
     /// Drops the dependent parts of the views, types and tables that stay.
     fn parts(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
         let before = self.before;
@@ -307,6 +323,7 @@ impl DdlOp {
         let Some(cascades) = self.cascades().filter(|_| !gone.is_empty()) else { return Ok(()) };
         let mut search = Search { before, op: self, gone, found: Vec::new() };
         search.queries(change);
+        search.row_filters(change)?;
         search.parts(change)?;
         let lines = |line: &dyn Fn(&str, String) -> String| {
             let all = search.found.iter().map(|(what, on)| line(what, before.described(*on)));

@@ -99,3 +99,40 @@ async fn entries_keep_their_owners_and_oids_when_they_get_rows() {
     client.gateway.schema.upgrade().await.unwrap();
     assert_eq!((stored(&client, false).await, oids(&client)), before);
 }
+
+/// Runs a block, a statement of another session, and the block's commit. Returns the error of the
+/// other statement.
+async fn beside(client: &mut Executor, block: &str, other: &str) -> Option<SqlState> {
+    let mut second = session(&client.gateway);
+    run(client, &format!("BEGIN; {block}")).await.unwrap();
+    let error = run(&mut second, &format!("SET lock_timeout = '100ms'; {other}")).await.err();
+    run(client, "COMMIT").await.unwrap_or_else(|error| panic!("{block}: {error:?}"));
+    error.map(|error| error.sqlstate)
+}
+
+#[tokio::test]
+async fn a_change_waits_only_for_the_listed_objects_that_it_needs() {
+    let format = Feature::ListedDefinitions.format();
+    for (format, is_waiting) in [(format - 1, true), (format, false)] {
+        let (_, mut client) = with_objects(format).await;
+        assert_eq!(
+            beside(&mut client, "CREATE TABLE u (a text)", "DROP PUBLICATION p").await,
+            None
+        );
+        let error = beside(&mut client, "CREATE PUBLICATION a", "CREATE PUBLICATION b").await;
+        assert_eq!(error, is_waiting.then_some(SqlState::LOCK_NOT_AVAILABLE));
+    }
+}
+
+#[tokio::test]
+async fn a_configuration_stays_as_it_is_beside_an_uncommitted_index() {
+    let (_, mut client) = with_objects(Feature::ListedDefinitions.format()).await;
+    let index = "CREATE TABLE u (a text); CREATE INDEX ON u USING gin (to_tsvector('s.c', a))";
+    for change in [
+        "ALTER TEXT SEARCH CONFIGURATION s.c ALTER MAPPING FOR asciiword WITH english_stem",
+        "ALTER TEXT SEARCH DICTIONARY s.d (stopwords = english)",
+    ] {
+        assert_eq!(beside(&mut client, index, change).await, Some(SqlState::LOCK_NOT_AVAILABLE));
+        run(&mut client, "DROP TABLE u").await.unwrap();
+    }
+}

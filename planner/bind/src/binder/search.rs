@@ -68,10 +68,13 @@ impl Binder<'_> {
     pub(super) fn config_literal(&mut self, text: &str) -> SqlResult<Datum<'static>> {
         self.require_schema_in(text);
         let name = if text.contains('"') { text.to_owned() } else { text.to_lowercase() };
-        let mut all = self.named(ListedKind::Configuration, |def| def.name.sql_with_schema());
-        all.retain(|(known, _)| known == name.trim());
-        match all.pop() {
-            Some((_, stored)) => Ok(stored.into()),
+        let catalog = self.context.catalog;
+        let all = catalog.search_names(ListedKind::Configuration, &self.reader.path);
+        match all.into_iter().rfind(|(known, _)| known == name.trim()) {
+            Some((_, def)) => {
+                catalog.depend_on_configuration(def);
+                Ok(def.name.sql_with_schema().into())
+            }
             None if Config::named(name.trim()).is_some() => from_text(text, CONFIG),
             None => Err(missing_config(text)),
         }

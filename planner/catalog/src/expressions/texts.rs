@@ -124,7 +124,7 @@ impl CatalogSnapshot {
 
     /// The objects that a stored expression or query names.
     pub fn named_in(&self, sql: &str) -> BTreeSet<ObjectId> {
-        let mut found = BTreeSet::from_iter(self.configurations_in(sql).map(|def| def.id));
+        let mut found = BTreeSet::from_iter(self.search_objects_in(sql).map(|def| def.id));
         let mut note = |kind, parts: &mut Vec<String>| {
             let name = match parts.as_slice() {
                 [.., schema, name] => QualifiedName::new(schema, name),

@@ -1,5 +1,7 @@
 //! Finds the configurations and dictionaries of text search.
 
+use std::collections::BTreeSet;
+
 use quorate_syntax::print::literal;
 use quorate_types::fulltext::config::{Analyzer, Config, Mapping};
 use quorate_types::fulltext::dictionary::Dictionary;
@@ -8,6 +10,7 @@ use quorate_types::names::{QualifiedName, identifier_sql};
 use super::{Listed, ListedDef, ListedKind};
 use crate::built_in::{PG_TS_DICT, Row};
 use crate::names::Names;
+use crate::references::Referrer as _;
 use crate::schemas::PG_CATALOG;
 use crate::store::snapshot::CatalogSnapshot;
 
@@ -27,21 +30,40 @@ pub fn mapping_of(config: Config) -> Mapping<QualifiedName> {
     config.analyzer().0.map(|all| all.into_iter().map(name).collect())
 }
 
-/// What follows the name of a configuration in a stored text.
-const CAST: &str = "::regconfig";
+/// What surrounds the name of a configuration or a dictionary in a stored text.
+const USES: [(ListedKind, &str, &str); 3] = [
+    (ListedKind::Configuration, "", "::regconfig"),
+    (ListedKind::Dictionary, "", "::regdictionary"),
+    (ListedKind::Dictionary, "ts_lexize(", ""),
+];
 
 impl ListedDef {
-    /// Whether this is a configuration that a stored text names.
+    /// Whether this is a text search object that a stored text names.
     pub fn is_named_in(&self, sql: &str) -> bool {
-        self.kind() == ListedKind::Configuration
-            && sql.contains(&(literal(&self.name.without_database().sql_with_schema()) + CAST))
+        let name = self.name.without_database();
+        let mut spellings = vec![name.sql_with_schema()];
+        // The name of a dictionary is stored as it was written.
+        if self.kind() == ListedKind::Dictionary && Dictionary::named(name.local()).is_none() {
+            spellings.push(name.sql());
+        }
+        USES.iter().filter(|(kind, ..)| *kind == self.kind()).any(|(_, before, after)| {
+            spellings.iter().any(|name| sql.contains(&format!("{before}{}{after}", literal(name))))
+        })
     }
 }
 
 impl CatalogSnapshot {
-    /// The configurations of users that a stored text names.
-    pub fn configurations_in<'a>(&'a self, sql: &'a str) -> impl Iterator<Item = &'a ListedDef> {
-        let all = sql.contains(CAST).then(|| self.listed());
+    /// Makes the current computation depend on a configuration and on its dictionaries. A schema
+    /// change then keeps them as they are until it commits.
+    pub fn depend_on_configuration(&self, def: &ListedDef) {
+        let mut ids = BTreeSet::from([def.id]);
+        def.inspect(|_, target| ids.extend(self.objects_of(target)));
+        ids.into_iter().for_each(|id| _ = self.listed_by_id(id));
+    }
+
+    /// The text search objects of users that a stored text names.
+    pub fn search_objects_in<'a>(&'a self, sql: &'a str) -> impl Iterator<Item = &'a ListedDef> {
+        let all = (sql.contains("::reg") || sql.contains("ts_lexize(")).then(|| self.listed());
         all.into_iter().flatten().filter(|def| def.is_named_in(sql))
     }
 

@@ -11,6 +11,7 @@ use crate::expressions::{parse, quoted};
 use crate::extensions::Home;
 use crate::ids::ColumnId;
 use crate::indexes::IndexDef;
+use crate::listed::publications::Member;
 use crate::listed::{Listed, ListedDef};
 use crate::partitions::key_sql;
 use crate::policies::PolicyDef;
@@ -360,9 +361,13 @@ impl Referrer for ListedDef {
             }
             Listed::Publication(publication) => {
                 let part = Part::Publication;
-                publication
-                    .members
-                    .retain_mut(|member| visit(part, Target::Object(&mut member.table)));
+                publication.members.retain_mut(|Member { table, filter, columns: _ }| {
+                    let filters = Part::RowFilter(*table);
+                    visit(part, Target::Object(table))
+                        && filter
+                            .iter_mut()
+                            .all(|sql| visit(filters, expression(sql, Role::Predicate)))
+                });
                 publication.members.sort_by_key(|member| member.table);
                 publication.schemas.retain_mut(|home| schema(home, part, visit));
             }

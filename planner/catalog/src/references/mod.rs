@@ -71,6 +71,8 @@ pub enum Part {
     DefaultPrivileges,
     /// A table or a schema of a publication.
     Publication,
+    /// The row filter of this table in a publication.
+    RowFilter(ObjectId),
 }
 
 /// What an SQL text of a definition is.

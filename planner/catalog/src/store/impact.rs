@@ -10,13 +10,15 @@ use quorate_types::error::{SqlError, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::change::CatalogChange;
-use super::codec::{catalog_span, object_in, rights_in, version_key};
+use super::codec::{access_key, catalog_span, listed_key, object_in, rights_in, version_key};
+use super::entries::database_of_entry;
 use super::objects::Link;
 use super::snapshot::CatalogSnapshot;
 use super::type_rows::name_in_row;
 use crate::ids::{IndexId, ObjectId};
 use crate::indexes::{IndexDef, IndexState};
 use crate::kv::TableMode;
+use crate::listed::Listed;
 use crate::names::is_temporary;
 use crate::partitions::Bound;
 use crate::tables::columns::ColumnDef;
@@ -157,9 +159,13 @@ pub fn is_reshaped(old: &CatalogSnapshot, new: &CatalogSnapshot, id: ObjectId) -
         let columns = of_table.iter().flat_map(|table| &table.columns).chain(of_view);
         columns.map(|column: &ColumnDef| (column.id, column.name.clone(), column.ty)).collect()
     }
+    fn search_rules(catalog: &CatalogSnapshot, id: ObjectId) -> Option<&Listed> {
+        catalog.listed_by_id(id).filter(|def| def.kind().has_schema()).map(|def| &def.body)
+    }
     let Some(name) = name_of(old, id) else { return false };
     name_of(new, id) != Some(name)
         || old.type_by_id(id) != new.type_by_id(id)
+        || search_rules(old, id) != search_rules(new, id)
         || shape(old, id) != shape(new, id)
 }
 
@@ -240,6 +246,12 @@ impl LockSet {
         change: &CatalogChange,
     ) {
         for key in change.keys() {
+            // Until a listed object has a row, the format may be one that stores it as an entry.
+            let is_listed = object_in(key).is_some_and(|id| listed_key(id) == key);
+            if is_listed && old.listed().all(|def| database_of_entry(def.id).is_some()) {
+                let row = access_key(old.database());
+                self.add(old, tag_of(&row[..]), TableMode::ShareUpdateExclusive);
+            }
             match object_in(key) {
                 Some(id) if is_of_session(old, id) => {}
                 Some(id) => self.add_object((old, new), id),

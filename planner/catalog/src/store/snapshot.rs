@@ -294,7 +294,7 @@ impl CatalogSnapshot {
     /// A listed object by its kind and name.
     pub fn listed_named(&self, kind: ListedKind, name: &QualifiedName) -> Option<&ListedDef> {
         note(|| Lookup::Listed);
-        self.listed_by_id(*self.listed_names.get(&(kind, name.clone()))?)
+        self.listed.get(self.listed_names.get(&(kind, name.clone()))?).map(AsRef::as_ref)
     }
 
     /// The built-in objects whose privileges the database has changed.

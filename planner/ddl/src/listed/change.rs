@@ -106,8 +106,8 @@ impl ListedOp {
             return Err(SqlError::new(state, message));
         }
         // A restore may have brought oids that this cluster has yet to give out.
-        let others = catalog.listed().filter(|def| def.kind() != ListedKind::Extension);
-        let oid = others.map(|def| def.oid.saturating_add(1)).fold(id.oid(), u32::max);
+        let is_free = |oid: &u32| catalog.listed().all(|def| def.oid != *oid);
+        let oid = (id.oid()..u32::MAX).find(is_free).unwrap_or(u32::MAX);
         Ok(ListedDef { id, oid, name, comment: None, body })
     }
 

@@ -305,7 +305,8 @@ pub(crate) fn follow(
         return Ok(());
     }
     let left = after(before, change)?;
-    for mut def in left.listed().cloned() {
+    for (known, _) in left.publications() {
+        let mut def = known.clone();
         let ListedDef { name, body, .. } = &mut def;
         let Listed::Publication(publication) = body else { continue };
         publication.schemas.retain(|home| left.name_of_home(*home).is_some());
@@ -326,7 +327,10 @@ pub(crate) fn follow(
             let message = format!("drop cascades to {dependent}");
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
         }
-        put(&left, &def, change)?;
+        // A publication that stays as it is must not become a dependency of the change.
+        if def != *known {
+            put(&left, &def, change)?;
+        }
     }
     Ok(())
 }
