@@ -240,6 +240,7 @@ CREATE VIEW ordered AS SELECT t COLLATE "en_US" FROM plain
 -- format 28: TextSearch
 CREATE TEXT SEARCH CONFIGURATION without_accents (COPY = french)
 ALTER TEXT SEARCH CONFIGURATION without_accents ALTER MAPPING FOR word WITH unaccent, french_stem
+CREATE TEXT SEARCH DICTIONARY shop.words (TEMPLATE = simple)
 
 -- format 28: TextSearch
 CREATE INDEX ON plain USING gin (to_tsvector('german', t))
