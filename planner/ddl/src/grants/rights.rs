@@ -63,6 +63,12 @@ impl Needs<'_> {
             }
             AccessOp::Reassign { from, to } => {
                 from.iter().chain([to]).for_each(|name| self.gives_to(name));
+                for def in catalog.listed() {
+                    let owner = catalog.access().name_of(catalog.owner_of_listed(def));
+                    if from.iter().any(|name| name == owner) {
+                        self.gives_listed(def, to);
+                    }
+                }
                 for def in
                     catalog.access().objects().filter(|def| matches!(def.on, On::Database(_)))
                 {

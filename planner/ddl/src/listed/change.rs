@@ -46,23 +46,23 @@ pub(crate) fn remove(def: &ListedDef, change: &mut CatalogChange) {
     change.writes.push(WriteOp::delete(codec::listed_key(def.id)));
 }
 
-/// Refuses to give an ordinary role what only a superuser may create.
+/// The error for giving an ordinary role what only a superuser may create.
+pub(super) fn wrong_owner(def: &ListedDef, what: &str) -> SqlError {
+    let message = format!("permission denied to change owner of {}", def.described());
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+        .with_hint(format!("The owner of {what} must be a superuser."))
+}
+
+/// Refuses to give an event trigger to an ordinary role, even for a superuser.
 pub(crate) fn check_new_owner(
     catalog: &CatalogSnapshot,
     def: &ListedDef,
     owner: ObjectId,
 ) -> SqlResult<()> {
-    let what = match &def.body {
-        _ if catalog.access().is_superuser(owner) => return Ok(()),
-        Listed::Publication(all) if all.has_all_tables || !all.schemas.is_empty() => {
-            "a publication of all tables or of a schema"
-        }
-        Listed::EventTrigger(_) => "an event trigger",
-        _ => return Ok(()),
-    };
-    let message = format!("permission denied to change owner of {}", def.described());
-    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-        .with_hint(format!("The owner of {what} must be a superuser.")))
+    match def.kind() == ListedKind::EventTrigger && !catalog.access().is_superuser(owner) {
+        true => Err(wrong_owner(def, "an event trigger")),
+        false => Ok(()),
+    }
 }
 
 impl ListedOp {

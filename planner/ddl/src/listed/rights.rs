@@ -1,8 +1,9 @@
 //! The rights that statements on listed objects need.
 
-use quorate_catalog::listed::ListedKind;
+use quorate_catalog::listed::{Listed, ListedDef, ListedKind};
 use quorate_catalog::roles::{Rights, Sort, not_owner};
 
+use super::change::wrong_owner;
 use super::publications::{PublicationChange, Verb};
 use super::{ListedAction, ListedOp};
 use crate::rights::{Needs, Right, refusal};
@@ -35,10 +36,22 @@ impl Needs<'_> {
             }
             if let ListedAction::Owner(role) = &op.action {
                 self.gives_in_schema(def.name.schema(), owner, role);
+                self.gives_listed(def, role);
             }
         }
         if let ListedAction::Owner(role) = &op.action {
             self.gives_to(role);
+        }
+    }
+
+    /// Only a superuser may give an ordinary role a publication that it could not create.
+    pub(crate) fn gives_listed(&mut self, def: &ListedDef, to: &str) {
+        let Listed::Publication(publication) = &def.body else { return };
+        let is_wide = publication.has_all_tables || !publication.schemas.is_empty();
+        let owner = self.catalog.owner_of_listed(def);
+        let role = self.catalog.access().role_named(to);
+        if is_wide && role.is_some_and(|role| role.id != owner && !role.can.superuser) {
+            self.any_of([], wrong_owner(def, "a publication of all tables or of a schema"));
         }
     }
 
