@@ -112,6 +112,16 @@ pub async fn compare(urls: [&Url; 2], seed: u64, scenarios: Range<u64>) -> io::R
             theirs.run("DISCARD PLANS").await?;
             let (ours, theirs) = tokio::try_join!(ours.run(sql), theirs.run(sql))?;
             let answers = format!("Quorate: {}\nPostgreSQL: {}", ours.summary(), theirs.summary());
+            // Without the fix of CVE-2026-6470, PostgreSQL stores an expression with a closed type.
+            let is_closed =
+                |(_, message): &(String, String)| message == "permission denied for type e";
+            if ours.error.as_ref().is_some_and(is_closed)
+                && theirs.error.is_none()
+                && sql.contains("e::text")
+            {
+                must_run(&mut sessions, &AS_SUPERUSER.join("; ")).await?;
+                break;
+            }
             let is_open = theirs.code() == "42501" && OTHER_FAULTS.contains(&ours.code())
                 || ours.code() == "42501" && theirs.error.is_some();
             if !is_open && outcome(sql, ours) != outcome(sql, theirs) {
