@@ -1,23 +1,29 @@
 //! The queries of views, which are bound when a view is made and after changes that they may feel.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quorate_bind::tree::{Body, Bound};
 use quorate_bind::{Binder, ViewBase};
 use quorate_catalog::names::{Names, public_alone};
+use quorate_catalog::roles::Rights;
+use quorate_catalog::roles::privileges::{Need, check_needs};
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::object_in;
 use quorate_catalog::views::lookup::reading;
 use quorate_catalog::views::{Materialized, Reads, ViewDef};
-use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, user_type_name};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, TypeDef, user_type_name};
 use quorate_proto::Timestamp;
 use quorate_syntax::deparse::unnested;
+use quorate_syntax::walk;
+use quorate_types::PgType;
+use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, SelectItem, SetExpr, Statement};
 
 use super::options::ViewOptions;
-use super::{NewRelation, RelationKind, ViewOp};
+use super::{NewQuery, NewRelation, RelationKind, ViewOp};
 use crate::bind::Build;
 use crate::steps::Step;
 
@@ -88,6 +94,42 @@ fn plain_domains(query: &ast::Query, build: &Build<'_>) -> Vec<Option<ObjectId>>
     }
 }
 
+/// Checks `USAGE` on each domain that the query casts to, if a column has only its base type. That
+/// column may hold the cast's values.
+fn check_lost_domains(query: &NewQuery, build: &Build<'_>) -> SqlResult<()> {
+    let Some(author) = build.author else { return Ok(()) };
+    let scalar = |ty: PgType| element_of(ty).unwrap_or(ty).oid();
+    let has_column_of = |ty: PgType| {
+        let mut columns = query.columns.iter().zip(&query.domains);
+        columns.any(|((_, column), domain)| domain.is_none() && scalar(*column) == scalar(ty))
+    };
+    let mut needs = Vec::new();
+    let _ = walk::expressions_mut(&mut *quorate_syntax::tree::query(&query.sql)?, |expr| {
+        if let ast::Expr::Cast { data_type, .. } = expr
+            && let Some(def) = type_in(data_type, build)
+            && def.domain().is_some()
+            && has_column_of(def.ty())
+        {
+            needs.push(Need::of(def.id, Rights::USAGE, None));
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    check_needs(build.catalog, author, &needs)
+}
+
+/// The user's type that a written type is, or is an array of.
+fn type_in<'c>(written: &ast::DataType, build: &Build<'c>) -> Option<&'c Arc<TypeDef>> {
+    match written {
+        ast::DataType::Custom(name, _) => {
+            build.catalog.user_type(&user_type_name(name, Names::new(build.catalog, build.path))?)
+        }
+        ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => {
+            type_in(element, build)
+        }
+        _ => None,
+    }
+}
+
 /// Finds out the columns of a query and what it reads, and gives that of a view its stored form.
 pub(crate) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> {
     let query = &mut new.query;
@@ -100,6 +142,9 @@ pub(crate) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> 
     query.bytewise = bound.results.iter().flatten().map(|column| column.is_bytewise).collect();
     query.columns =
         bound.results.into_iter().flatten().map(|column| (column.name, column.ty)).collect();
+    if new.kind == RelationKind::Table {
+        check_lost_domains(query, build)?;
+    }
     query.reads = bound.reads;
     if new.kind != RelationKind::Table {
         let resolved = build.resolver().query(&query.sql, &query.reads, &new.columns)?;
