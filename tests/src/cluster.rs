@@ -462,6 +462,17 @@ pub fn resident_bytes(pid: u32) -> u64 {
     memory_bytes(pid, "VmRSS:")
 }
 
+/// Makes the allocations of a process fail beyond so many bytes, so that a fault in it does not
+/// take the machine's memory.
+pub fn cap_address_space(pid: u32, bytes: u64) {
+    let limit = libc::rlimit { rlim_cur: bytes, rlim_max: bytes };
+    #[expect(unsafe_code, reason = "the standard library cannot limit another process")]
+    // SAFETY: the pointer is valid for the call, and the old limit is not asked for.
+    let failed =
+        unsafe { libc::prlimit(pid.cast_signed(), libc::RLIMIT_AS, &limit, std::ptr::null_mut()) };
+    assert_eq!(failed, 0, "the limit is set");
+}
+
 /// Peak resident memory of a process, in bytes.
 pub fn peak_resident_bytes(pid: u32) -> u64 {
     memory_bytes(pid, "VmHWM:")

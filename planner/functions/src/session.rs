@@ -234,7 +234,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (SET_CONFIG, 3) => vec![Text, Text, Bool],
         (RELATION_OID | TO_REGCLASS | PERMITTED_NAME, 1) => vec![Text],
         (SERIAL | OBJECT_OID, 2) => vec![Text, Text],
-        (SHARED_COMMENT, 1) => return None,
+        (SHARED_COMMENT | SERIAL, 1) => return None,
         (COMMENT | SHARED_COMMENT, 2) => vec![Oid, Text],
         (TYPE_OID, 1) if args[0].ty.is_oid() || args[0].ty.is_integer() => vec![Oid],
         (TYPE_OID, 1) => vec![Text],

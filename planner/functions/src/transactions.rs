@@ -5,6 +5,7 @@ use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::transactions::{Snapshot, bytes_of, id_of};
+use quorate_types::watchdog::Reported as _;
 
 use crate::names::ROWS_OF;
 use crate::registry::{Code, Registry};
@@ -95,7 +96,7 @@ pub(crate) fn define(all: &mut Registry) {
         });
         all.add(format!("{ROWS_OF}{ty}_xip({ty}) {id}[]"), |call, v| {
             let element = element_of(call.ret).unwrap_or(call.ret);
-            let open = snapshot(&v[0])?.open.into_iter().map(|id| value_of(id, element));
+            let open = snapshot(&v[0])?.open.into_iter().reported().map(|id| value_of(id, element));
             PgArray::of(open.collect::<SqlResult<_>>()?).datum(element)
         });
         all.add(format!("{prefix}_visible_in_snapshot({id}, {ty}) bool"), |_, v| {

@@ -28,6 +28,22 @@ fn count(allocated: usize, freed: usize) {
     BALANCE.set(BALANCE.get().wrapping_add_unsigned(allocated).wrapping_sub_unsigned(freed));
 }
 
+/// Memory that does not come from the allocator. It counts until this value is dropped.
+pub(crate) struct Mapped(usize);
+
+impl Mapped {
+    pub(crate) fn new(bytes: usize) -> Self {
+        count(bytes, 0);
+        Self(bytes)
+    }
+}
+
+impl Drop for Mapped {
+    fn drop(&mut self) {
+        count(0, self.0);
+    }
+}
+
 /// Wraps another allocator.
 #[derive(Debug)]
 pub struct Counting<A>(pub A);

@@ -10,6 +10,7 @@ use crate::element::Element;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
 use crate::value::{value_bytes, value_from};
+use crate::watchdog::Reported as _;
 use crate::{PgType, binary, text, watchdog};
 
 /// Dimensions an array may have, as in PostgreSQL.
@@ -73,8 +74,10 @@ impl PgArray {
     /// Encodes the value for storage.
     ///
     /// # Errors
-    /// `54000` unless every upper bound is below the greatest `integer`.
+    /// `54000` for too many dimensions, or unless every upper bound is below the greatest
+    /// `integer`.
     pub fn to_bytes(&self, element: PgType) -> SqlResult<Vec<u8>> {
+        check_dimensions(self.dimensions.len())?;
         let overflows = |(length, lower): &&(i32, i32)| lower.checked_add(*length).is_none();
         if let Some((_, lower)) = self.dimensions.iter().find(overflows) {
             let message = format!("array lower bound is too large: {lower}");
@@ -85,6 +88,7 @@ impl PgArray {
             for item in self.items.iter().filter(|item| !matches!(item, Datum::Null)) {
                 let mut value = Vec::new();
                 value_bytes(item, element, &mut value)?;
+                watchdog::progress(value.len());
                 let length = u32::try_from(value.len()).map_err(|_| too_large())?;
                 out.extend_from_slice(&length.to_be_bytes());
                 out.extend_from_slice(&value);
@@ -138,7 +142,8 @@ impl PgArray {
     /// Parses the text of an `int2vector` or `oidvector`: `1 2 3`.
     pub fn parse_vector(input: &str, element: PgType) -> SqlResult<Self> {
         let item = |word: &str| text::from_text(word, element);
-        let items = input.split_ascii_whitespace().map(item).collect::<SqlResult<Vec<_>>>()?;
+        let items =
+            input.split_ascii_whitespace().reported().map(item).collect::<SqlResult<Vec<_>>>()?;
         Ok(Self::vector(items))
     }
 
@@ -203,7 +208,7 @@ impl PgArray {
         out: &mut Vec<u8>,
     ) -> SqlResult<()> {
         out.push(b'{');
-        for i in 0..self.dimensions[level].0 {
+        for i in (0..self.dimensions[level].0).reported() {
             if i > 0 {
                 out.push(b',');
             }
@@ -244,7 +249,7 @@ impl PgArray {
         });
         let total = if dimensions.is_empty() { 0 } else { total.ok_or_else(wrong)? };
         let mut items = Vec::new();
-        for _ in 0..total {
+        for _ in (0..total).reported() {
             let (length, after) = rest.split_first_chunk::<4>().ok_or_else(wrong)?;
             rest = after;
             let Ok(length) = usize::try_from(i32::from_be_bytes(*length)) else {
@@ -274,7 +279,7 @@ impl PgArray {
             out.extend_from_slice(&length.to_be_bytes());
             out.extend_from_slice(&lower.to_be_bytes());
         }
-        for item in &self.items {
+        for item in self.items.iter().reported() {
             let bytes = match item {
                 Datum::Null => None,
                 item => binary::to_binary(item, element)?,
@@ -290,6 +295,16 @@ impl PgArray {
         }
         Ok(())
     }
+}
+
+fn check_dimensions(count: usize) -> SqlResult<()> {
+    if count > DIMENSIONS_MAX {
+        let message = format!(
+            "number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})"
+        );
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
 }
 
 fn too_large() -> SqlError {
@@ -398,13 +413,7 @@ impl Reader<'_> {
         lengths: &mut Vec<Option<i32>>,
         items: &mut Vec<Datum<'static>>,
     ) -> SqlResult<()> {
-        if level >= DIMENSIONS_MAX {
-            let message = format!(
-                "number of array dimensions ({}) exceeds the maximum allowed ({DIMENSIONS_MAX})",
-                level + 1
-            );
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-        }
+        check_dimensions(level + 1)?;
         if lengths.len() == level {
             lengths.push(None);
         }
@@ -442,6 +451,7 @@ impl Reader<'_> {
     }
 
     fn item(&mut self) -> SqlResult<Datum<'static>> {
+        watchdog::step();
         self.skip_space();
         let quoted = self.rest.starts_with('"');
         let (mut value, mut chars, mut kept) = (String::new(), self.rest.char_indices(), 0);

@@ -7,6 +7,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::fields::{Fields, run_together};
 use crate::intervals;
 use crate::style::{self, DateOutput, IntervalStyle};
+use crate::watchdog;
 use crate::zone::{self, Zone};
 
 /// Microseconds of a second.
@@ -190,6 +191,9 @@ pub fn check_date(days: i64) -> SqlResult<i32> {
     i32::try_from(days).map_err(|_| out_of_range("date"))
 }
 
+/// The lists of words and fields of a date or an interval take up to this multiple of its text.
+pub(crate) const PARSING_FACTOR: usize = 16;
+
 /// The present in the session's zone, for a word that refers to it.
 fn local_now(word: &str) -> SqlResult<i64> {
     let refusal = || SqlError::unsupported(format_args!("the date/time input \"{word}\" here"));
@@ -197,6 +201,7 @@ fn local_now(word: &str) -> SqlResult<i64> {
 }
 
 fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
+    watchdog::reserve(text.len() * PARSING_FACTOR);
     // PostgreSQL ignores punctuation between the fields, so programs leave quotes around a value.
     let trimmed = text.trim_matches(|c: char| c.is_whitespace() || "'\"(){}[]".contains(c));
     let lower = trimmed.to_ascii_lowercase();
@@ -238,7 +243,7 @@ fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
         let hint = "Perhaps you need a different \"datestyle\" setting.";
         return Err(field_out_of_range(text).with_hint(hint));
     }
-    if day > days_in_month(year, month) {
+    if i32::try_from(year).is_err() || day > days_in_month(year, month) {
         return Err(field_out_of_range(text));
     }
     let days = days_from_civil(year, month, day);

@@ -35,6 +35,7 @@ states! {
     STRING_DATA_RIGHT_TRUNCATION = "22001", "a string too long for its column";
     NUMERIC_VALUE_OUT_OF_RANGE = "22003", "a number outside its type's range";
     NULL_VALUE_NOT_ALLOWED = "22004", "NULL where none may be";
+    ZERO_LENGTH_CHARACTER_STRING = "2200F", "an empty string where none may be";
     INVALID_DATETIME_FORMAT = "22007", "not a date or time";
     DATETIME_FIELD_OVERFLOW = "22008", "a date or time out of range";
     INVALID_TIME_ZONE_DISPLACEMENT = "22009", "an offset from UTC out of range";

@@ -3,6 +3,7 @@
 use crate::datetime::{DAY, Interval, SECOND, invalid, parse_clock};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::intervals;
+use crate::watchdog;
 
 /// An interval from text: `1 year 2 mons -3 days 04:05:06.7`, `90 minutes`, `1 day ago`.
 pub fn parse_interval(text: &str) -> SqlResult<Interval> {
@@ -13,6 +14,7 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
             format!("interval field value out of range: \"{text}\""),
         )
     };
+    watchdog::reserve(text.len() * crate::datetime::PARSING_FACTOR);
     let lower = text.trim().to_ascii_lowercase();
     let lower = intervals::with_units(&lower).ok_or_else(wrong)?;
     let mut total = [0f64; 3];

@@ -8,7 +8,7 @@ use crate::watchdog;
 const DEPTH_MAX: usize = 1_000;
 
 /// A value, and where it stands in its text.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, PartialEq)]
 pub struct Node {
     /// The value.
     pub value: Json,
@@ -33,6 +33,14 @@ pub enum Json {
     Array(Vec<Node>),
     /// An object, as it is written: keys may come twice
     Object(Vec<(String, Node)>),
+}
+
+impl Clone for Node {
+    fn clone(&self) -> Self {
+        let value = self.value.clone();
+        watchdog::step();
+        Self { value, span: self.span }
+    }
 }
 
 impl From<Json> for Node {
@@ -123,7 +131,6 @@ impl Reader<'_> {
             let message = format!("JSON with more than {DEPTH_MAX} levels");
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
-        watchdog::step();
         let start = self.at;
         let value = match self.peek() {
             Some(b'{') => self.object(depth)?,
@@ -135,6 +142,7 @@ impl Reader<'_> {
             Some(b'-' | b'0'..=b'9') => self.number()?,
             _ => return Err(self.wrong()),
         };
+        watchdog::step();
         Ok(Node { value, span: (start, self.at) })
     }
 
@@ -301,6 +309,7 @@ impl Reader<'_> {
 
 /// Appends a string in quotes.
 pub fn write_string(text: &str, out: &mut String) {
+    watchdog::reserve(text.len());
     out.push('"');
     for c in text.chars() {
         match c {
@@ -311,7 +320,10 @@ pub fn write_string(text: &str, out: &mut String) {
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
-            c if c < ' ' => out.push_str(&format!("\\u{:04x}", u32::from(c))),
+            c if c < ' ' => {
+                watchdog::step();
+                out.push_str(&format!("\\u{:04x}", u32::from(c)));
+            }
             c => out.push(c),
         }
     }
@@ -327,19 +339,12 @@ impl Json {
             Self::Array(items) => {
                 Self::Array(items.into_iter().map(|item| item.value.normal().into()).collect())
             }
-            Self::Object(pairs) => {
-                let mut kept: Vec<(String, Node)> = Vec::with_capacity(pairs.len());
-                for (key, node) in pairs {
-                    let node = Node::from(node.value.normal());
-                    let order = |(known, _): &(String, Node)| {
-                        (known.len(), known.as_bytes()).cmp(&(key.len(), key.as_bytes()))
-                    };
-                    match kept.binary_search_by(order) {
-                        Ok(at) => kept[at].1 = node,
-                        Err(at) => kept.insert(at, (key, node)),
-                    }
-                }
-                Self::Object(kept)
+            Self::Object(mut pairs) => {
+                pairs.reverse();
+                pairs.sort_by(|(a, _), (b, _)| (a.len(), a).cmp(&(b.len(), b)));
+                pairs.dedup_by(|later, first| later.0 == first.0);
+                let normal = |(key, node): (String, Node)| (key, node.value.normal().into());
+                Self::Object(pairs.into_iter().map(normal).collect())
             }
             other => other,
         }
@@ -347,6 +352,7 @@ impl Json {
 
     /// Appends the text of `jsonb`.
     pub fn write(&self, out: &mut String) {
+        watchdog::step();
         match self {
             Self::Null => out.push_str("null"),
             Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),

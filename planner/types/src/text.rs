@@ -6,6 +6,8 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
 pub use crate::names::NAME_BYTES_MAX;
 use crate::numeric::{self, Numeric};
+use crate::watchdog;
+use crate::watchdog::Reported as _;
 use crate::{PgType, cell, datetime, digits, style};
 
 /// A value from text, as the input function of the type reads it. A type modifier is applied as
@@ -139,7 +141,7 @@ fn parse_regtype(text: &str) -> SqlResult<u32> {
     {
         name.replace_range(open..=close, "");
     }
-    let words: Vec<&str> = name.split_whitespace().collect();
+    let words: Vec<&str> = name.split_whitespace().reported().collect();
     let name = words.join(" ");
     PgType::by_name(&name).map(|ty| ty.oid()).ok_or_else(|| {
         SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist"))
@@ -427,7 +429,7 @@ fn write_float(value: f64, scientific: &str, digits_max: i32, out: &mut Vec<u8>)
 /// Writes bytes as `\x…`, or under `bytea_output = escape` as text with octal escapes.
 pub fn write_bytea(bytes: &[u8], out: &mut Vec<u8>) {
     if style::current().escapes_bytea {
-        for byte in bytes {
+        for byte in bytes.iter().reported() {
             match byte {
                 b'\\' => out.extend_from_slice(b"\\\\"),
                 b' '..=b'~' => out.push(*byte),
@@ -436,6 +438,7 @@ pub fn write_bytea(bytes: &[u8], out: &mut Vec<u8>) {
         }
         return;
     }
+    watchdog::reserve(2 * bytes.len());
     out.extend_from_slice(b"\\x");
     for byte in bytes {
         out.push(HEX[usize::from(byte >> 4)]);

@@ -15,7 +15,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use crate::allocator::balance;
+use crate::allocator::{Mapped, balance};
 use crate::error::{SqlError, SqlResult};
 use crate::memory::{Charge, Ledger, reservations};
 
@@ -51,6 +51,8 @@ thread_local! {
     static WATCH: RefCell<Option<Watch>> = const { RefCell::new(None) };
     /// The next check is due after so many steps, or at this balance.
     static DUE: Cell<(usize, isize)> = const { Cell::new((0, 0)) };
+    /// The sum of all announced allocations.
+    static ANNOUNCED: Cell<usize> = const { Cell::new(0) };
 }
 
 /// The payload with which stopped work unwinds.
@@ -111,6 +113,60 @@ pub fn reserve(bytes: usize) {
     if bytes >= GROWTH_PER_CHECK.unsigned_abs() {
         check(bytes);
     }
+    ANNOUNCED.set(ANNOUNCED.get().wrapping_add(bytes));
+}
+
+/// An empty list with room for so many items, which is announced.
+pub fn with_capacity<T>(items: usize) -> Vec<T> {
+    reserve(items.saturating_mul(size_of::<T>()));
+    Vec::with_capacity(items)
+}
+
+/// Iterators whose length an input decides.
+pub trait Reported: Iterator + Sized {
+    /// Reports a step for each item. Hides the number of items, so that a collection grows with
+    /// them.
+    fn reported(mut self) -> impl Iterator<Item = Self::Item> {
+        std::iter::from_fn(move || {
+            step();
+            self.next()
+        })
+    }
+}
+
+impl<I: Iterator> Reported for I {}
+
+/// Does a step of a recursion whose depth an input decides. The stack grows as needed, and counts
+/// as working memory.
+pub fn deeper<T>(work: impl FnOnce() -> T) -> T {
+    step();
+    if stacker::remaining_stack().is_some_and(|left| left >= recursive::get_minimum_stack_size()) {
+        return work();
+    }
+    let bytes = recursive::get_stack_allocation_size();
+    let _segment = Mapped::new(bytes);
+    check(0);
+    stacker::grow(bytes, work)
+}
+
+/// The state of this thread's reports, which changes with each of them. Tests use it to find
+/// memory that is allocated without one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Reports {
+    due: (usize, isize),
+    announced: usize,
+}
+
+impl Reports {
+    /// The bytes that were announced since an earlier state.
+    pub fn announced_since(self, earlier: Self) -> usize {
+        self.announced.wrapping_sub(earlier.announced)
+    }
+}
+
+/// The present state of this thread's reports. Does not allocate.
+pub fn reports() -> Reports {
+    Reports { due: DUE.get(), announced: ANNOUNCED.get() }
 }
 
 /// Checks at once, before a step that is known to be slow.

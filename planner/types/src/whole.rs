@@ -6,6 +6,8 @@ use std::sync::Arc;
 use arrow::datatypes::i256;
 use num_bigint::{BigInt, Sign};
 
+use crate::watchdog;
+
 /// An integer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Whole(Size);
@@ -27,7 +29,7 @@ impl From<i128> for Whole {
 
 impl From<BigInt> for Whole {
     fn from(value: BigInt) -> Self {
-        crate::watchdog::progress(value.bits() as usize);
+        watchdog::progress(value.bits() as usize);
         let bytes = value.to_signed_bytes_le();
         let mut small = [if value.sign() == Sign::Minus { 0xFF } else { 0 }; 32];
         match small.get_mut(..bytes.len()) {
@@ -89,7 +91,10 @@ impl Whole {
     pub(crate) fn digits(&self) -> String {
         match self.to_i128() {
             Some(small) => small.unsigned_abs().to_string(),
-            None => self.to_big().magnitude().to_string(),
+            None => {
+                watchdog::progress(8 * self.digits_at_most() as usize);
+                self.to_big().magnitude().to_string()
+            }
         }
     }
 

@@ -117,6 +117,9 @@ impl Zone {
         if !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
             return None;
         }
+        if name.len() > crate::names::NAME_BYTES_MAX {
+            return None;
+        }
         spellings(name).into_iter().find_map(|name| {
             let tz = name.parse::<Tz>().ok()?;
             known(name, || Some(Kind::Named(tz)))

@@ -46,6 +46,7 @@ mod metrics;
 mod migrations;
 mod moving;
 mod nesting;
+mod numbers;
 mod orchestrated;
 mod overload;
 mod package;

@@ -16,6 +16,9 @@ const WITHOUT_IO: &[&str] = &["tonic", "rocksdb", "raft", "raft-engine", "pgwire
 const WITHOUT_DATAFUSION: &[&str] =
     &["datafusion", "tokio", "tonic", "rocksdb", "raft", "raft-engine", "pgwire"];
 
+/// The crate that lists calls of the built-in functions. The tests of any crate may use it.
+const TEST_INPUTS: &str = "calls";
+
 /// `cli`, `tests` and `benches` wire things together and may use anything.
 const ARROWS: &[Arrow] = &[
     Arrow {
@@ -244,7 +247,8 @@ pub fn wrong_layers(files: &[RustFile]) -> Vec<Finding> {
 impl Arrow {
     fn objection(&self, section: &str, name: &str) -> Option<String> {
         if let Some(used) = name.strip_prefix("quorate-") {
-            let wrong = !self.may_use.contains(&used);
+            let is_for_tests = section == "dev-dependencies" && used == TEST_INPUTS;
+            let wrong = !self.may_use.contains(&used) && !is_for_tests;
             return wrong.then(|| format!("{} must not use {used}", self.crate_folder));
         }
         // Tests that link DataFusion take minutes to build.

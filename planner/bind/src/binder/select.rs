@@ -49,8 +49,9 @@ impl Listed<'_> {
                 first.map(|(place, _)| place)
             }
             (_, Some(digits)) if let Ok(number) = digits.parse::<i32>() => {
-                let place =
-                    usize::try_from(number - 1).ok().filter(|place| *place < self.outputs.len());
+                let place = usize::try_from(i64::from(number) - 1)
+                    .ok()
+                    .filter(|place| *place < self.outputs.len());
                 let message = || format!("{clause} position {number} is not in select list");
                 Some(
                     place.ok_or_else(|| {

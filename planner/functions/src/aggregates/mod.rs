@@ -71,11 +71,15 @@ const NAMES: [&str; 20] = [
     "sum",
 ];
 
+/// The names of all built-in aggregates.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    NAMES.into_iter().chain(statistics::names()).chain(STRICT_NAMES.split(' '))
+}
+
 /// The aggregate of a name.
 pub fn named(name: &str) -> Option<&'static str> {
     let name = if name == "json_arrayagg" { "json_agg_strict" } else { name };
-    let others = statistics::names().chain(STRICT_NAMES.split(' '));
-    NAMES.into_iter().chain(others).find(|known| *known == name)
+    names().find(|known| *known == name)
 }
 
 /// Whether an aggregate makes one value of all its rows, in their order.

@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use quorate_types::array::{PgArray, array_of, element_of, text_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
+use quorate_types::watchdog::Reported as _;
 use quorate_types::{PgType, Simple, watchdog};
 
 use crate::call::{Call, Evaluator};
@@ -174,7 +175,7 @@ fn quantified(call: &Call<'_>, v: &[Datum<'_>], any: bool) -> SqlResult<Datum<'s
         _ => Ordering::is_ge,
     };
     let mut unknown = matches!(v[0], Datum::Null);
-    for item in items.iter().filter(|_| !matches!(v[0], Datum::Null)) {
+    for item in items.iter().reported().filter(|_| !matches!(v[0], Datum::Null)) {
         if matches!(item, Datum::Null) {
             unknown = true;
         } else if holds(order(&v[0], item, call.types[0])?) == any {
@@ -261,7 +262,7 @@ fn join(ty: PgType, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<Datum<'static>> {
 
 /// Whether two elements are the same; NULL is the same as NULL.
 fn equal(a: &Datum<'_>, b: &Datum<'_>, ty: PgType) -> SqlResult<bool> {
-    watchdog::step();
+    watchdog::progress(a.length() + b.length());
     Ok(match (a, b) {
         (Datum::Null, _) | (_, Datum::Null) => matches!((a, b), (Datum::Null, Datum::Null)),
         (a, b) => a == b || order(a, b, ty)?.is_eq(),
@@ -402,6 +403,7 @@ pub fn convert(
     }
     for item in array.items.iter_mut().filter(|item| !matches!(item, Datum::Null)) {
         *item = cast::convert(item, from_element, to_element, explicit)?;
+        watchdog::progress(item.length());
     }
     array.datum(to_element)
 }

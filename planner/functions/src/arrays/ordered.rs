@@ -6,6 +6,7 @@ use quorate_types::array::{PgArray, array_of, element_of};
 use quorate_types::datetime::Interval;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum, owned};
+use quorate_types::watchdog::Reported as _;
 
 use super::elements;
 use crate::call::{Arg, Call, Resolved};
@@ -63,7 +64,7 @@ fn mode(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let item_type =
         element_of(call.types[0]).ok_or_else(|| SqlError::internal("an array expected"))?;
     let mut keyed = Vec::new();
-    for value in values(call, v, 0)? {
+    for value in values(call, v, 0)?.into_iter().reported() {
         let mut key = Vec::new();
         keyenc::encode_part(&value, item_type, &mut key)?;
         keyed.push((key, value));
@@ -101,7 +102,7 @@ fn percentiles(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         Some(_) if values.is_empty() => Ok(Datum::Null),
         Some(item_type) => {
             let parts = elements(&v[0], item_type)?;
-            let found = parts.iter().map(one).collect::<SqlResult<Vec<_>>>()?;
+            let found = parts.iter().reported().map(one).collect::<SqlResult<Vec<_>>>()?;
             let ret =
                 element_of(call.ret).ok_or_else(|| SqlError::internal("an array expected"))?;
             PgArray::of(found).datum(ret)
@@ -116,21 +117,23 @@ fn between(low: &Datum<'_>, high: &Datum<'_>, part: f64) -> SqlResult<Datum<'sta
     }
     Ok(match (low, high) {
         (Datum::Interval(low), Datum::Interval(high)) => {
-            let way = Interval {
-                months: high.months - low.months,
-                days: high.days - low.days,
-                micros: high.micros - low.micros,
-            };
-            let way = scale_interval(way, |n| n * part)?;
-            Datum::Interval(Interval {
-                months: low.months + way.months,
-                days: low.days + way.days,
-                micros: low.micros + way.micros,
-            })
+            let way = scale_interval(add_intervals(*high, *low, -1)?, |n| n * part)?;
+            Datum::Interval(add_intervals(*low, way, 1)?)
         }
         (low, high) => {
             let (low, high) = (float(low, PgType::Float8)?, float(high, PgType::Float8)?);
             Datum::Float8(low + part * (high - low))
         }
     })
+}
+
+fn add_intervals(left: Interval, right: Interval, sign: i32) -> SqlResult<Interval> {
+    let sum = || {
+        Some(Interval {
+            months: left.months.checked_add(right.months.checked_mul(sign)?)?,
+            days: left.days.checked_add(right.days.checked_mul(sign)?)?,
+            micros: left.micros.checked_add(right.micros.checked_mul(sign.into())?)?,
+        })
+    };
+    sum().ok_or_else(|| SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range"))
 }

@@ -5,6 +5,7 @@ use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::json::Json;
 use quorate_types::keyenc::{Datum, owned};
+use quorate_types::watchdog;
 
 use super::array;
 use crate::call::{Arg, Call, Resolved};
@@ -145,7 +146,9 @@ fn replace(old: PgArray, part: &Bounds, values: Vec<Datum<'static>>) -> SqlResul
     if before.len() > 1 && whole != before {
         return Err(wrong("array subscript out of range"));
     }
-    let mut items = vec![Datum::Null; within_limit(count(&whole))?];
+    let length = within_limit(count(&whole))?;
+    let mut items = watchdog::with_capacity(length);
+    items.resize(length, Datum::Null);
     for (bounds, values) in [(&before, old.items), (part, values)] {
         offsets(&whole, bounds).into_iter().zip(values).for_each(|(at, value)| items[at] = value);
     }
@@ -187,6 +190,7 @@ fn assign_json(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
                 };
                 let at = within_limit(at)?;
                 is_new = at >= items.len();
+                watchdog::reserve(at * size_of::<Json>());
                 items.resize(items.len().max(at + 1), Json::Null.into());
                 &mut items[at].value
             }

@@ -5,6 +5,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::simple::ltree::{labels, matches, pack};
 use quorate_types::text::from_text;
+use quorate_types::watchdog;
 use quorate_types::{PgType, Simple};
 
 use crate::call::Call;
@@ -58,7 +59,7 @@ fn relate(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         (each(&v[first], call.types[first])?, each(&v[1 - first], call.types[1 - first])?);
     for (path, other) in paths.iter().flat_map(|path| others.iter().map(move |value| (path, value)))
     {
-        quorate_types::watchdog::step();
+        watchdog::step();
         let path = labels(path.bytes()?)?;
         let holds = match call.name {
             "pg_contains" | "pg_contained" => path.starts_with(&labels(other.bytes()?)?),
@@ -100,7 +101,10 @@ fn index(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let (path, part) = (labels(v[0].bytes()?)?, labels(v[1].bytes()?)?);
     let start = v.get(2).map_or(Ok(0), Datum::int)?;
     let start = if start < 0 { (path.len() as i64 + start).max(0) } else { start } as usize;
-    let found = (start..path.len()).find(|at| !part.is_empty() && path[*at..].starts_with(&part));
+    let found = (start..path.len()).find(|at| {
+        watchdog::progress(size_of_val(&part[..]));
+        !part.is_empty() && path[*at..].starts_with(&part)
+    });
     Ok(Datum::Int(found.map_or(-1, |at| at as i64)))
 }
 

@@ -250,6 +250,7 @@ fn checksum(data: &[u8]) -> String {
 }
 
 fn armor(data: &[u8]) -> String {
+    watchdog::reserve(2 * data.len());
     let lines = String::from_iter(data.chunks(57).map(|line| STANDARD.encode(line) + "\n"));
     format!("-----BEGIN PGP MESSAGE-----\n\n{lines}{}\n-----END PGP MESSAGE-----\n", checksum(data))
 }

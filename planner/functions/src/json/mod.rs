@@ -11,6 +11,8 @@ use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::json::{Json, Node, parse, write_string};
 use quorate_types::keyenc::{Datum, owned};
+use quorate_types::watchdog;
+use quorate_types::watchdog::Reported as _;
 
 use crate::arrays;
 use crate::call::{Arg, Call, Evaluator, Resolved};
@@ -302,10 +304,11 @@ fn has(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     };
     let value = read(&v[0])?.value;
     let is_there = |key: &Datum<'_>| match (string(key), &value) {
-        (Ok(key), Json::Object(pairs)) => pairs.iter().any(|(name, _)| name == key),
-        (Ok(key), Json::Array(items)) => {
-            items.iter().any(|item| matches!(&item.value, Json::String(text) if text == key))
-        }
+        (Ok(key), Json::Object(pairs)) => pairs.iter().reported().any(|(name, _)| name == key),
+        (Ok(key), Json::Array(items)) => items
+            .iter()
+            .reported()
+            .any(|item| matches!(&item.value, Json::String(text) if text == key)),
         (Ok(key), Json::String(text)) => text == key,
         _ => false,
     };
@@ -332,8 +335,9 @@ fn contained(call: &Call<'_>, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<Datum<'
 }
 
 fn is_same(a: &Json, b: &Json) -> bool {
+    watchdog::step();
     match (a, b) {
-        (Json::Number(a), Json::Number(b)) => a.key() == b.key(),
+        (Json::Number(a), Json::Number(b)) => a.compare(b).is_eq(),
         (a, b) => a == b,
     }
 }
@@ -341,11 +345,13 @@ fn is_same(a: &Json, b: &Json) -> bool {
 fn is_within(a: &Json, b: &Json) -> bool {
     match (a, b) {
         (Json::Object(a), Json::Object(b)) => a.iter().all(|(key, value)| {
-            b.iter().any(|(name, other)| name == key && is_within(&value.value, &other.value))
+            b.iter()
+                .reported()
+                .any(|(name, other)| name == key && is_within(&value.value, &other.value))
         }),
-        (Json::Array(a), Json::Array(b)) => {
-            a.iter().all(|item| b.iter().any(|other| is_within(&item.value, &other.value)))
-        }
+        (Json::Array(a), Json::Array(b)) => a
+            .iter()
+            .all(|item| b.iter().reported().any(|other| is_within(&item.value, &other.value))),
         (a, b) => is_same(a, b),
     }
 }
@@ -441,6 +447,7 @@ fn write_dense(value: &Json, out: &mut String) {
 
 fn write_pretty(value: &Json, level: usize, out: &mut String) {
     let line = |level: usize, out: &mut String| {
+        watchdog::progress(level);
         out.push('\n');
         out.push_str(&"    ".repeat(level));
     };
@@ -564,8 +571,9 @@ pub fn delete(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         (_, PgType::Array(_)) => Some(arrays::array(&v[1], call.types[1])?.items),
         (key, _) => Some(vec![owned(key.clone())]),
     };
-    let named =
-        |name: &str| keys.iter().flatten().any(|key| string(key).is_ok_and(|key| key == name));
+    let named = |name: &str| {
+        keys.iter().flatten().reported().any(|key| string(key).is_ok_and(|key| key == name))
+    };
     let left = match (read(&v[0])?.value, &v[1]) {
         (Json::Object(_), Datum::Int(_)) => {
             let message = "cannot delete from object using integer index";

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use quorate_types::array::{PgArray, element_of};
+use quorate_types::binary::not_utf8;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::json::{Json, outline, parse};
 use quorate_types::jsonpath::Path;
@@ -24,7 +25,10 @@ pub(crate) fn define(all: &mut Registry) {
     });
     all.rule("json_serialize|pg_is_json", of_text, |call, v| match v.get(1) {
         Some(flags) => is_json(string(&v[0]).unwrap_or_default(), flags.int()?).map(Datum::Bool),
-        None => parse(string(&v[0])?).and_then(|_| from_text(string(&v[0])?, call.ret)),
+        None => {
+            let text = std::str::from_utf8(v[0].bytes()?).map_err(|_| not_utf8())?;
+            parse(text).and_then(|_| from_text(text, call.ret))
+        }
     });
 }
 

@@ -4,10 +4,12 @@ use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::json::write_string;
 use quorate_types::keyenc::Datum;
+use quorate_types::watchdog;
 use quorate_types::{FormatSettings, PgType, Simple, style, text};
 
 /// A value of any type as JSON.
 pub fn to_json(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
+    watchdog::progress(value.length());
     if matches!(value, Datum::Null) {
         return Ok(String::from("null"));
     }

@@ -6,6 +6,7 @@ pub(crate) mod sets;
 pub(crate) mod vectors;
 
 use std::borrow::Cow;
+use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 
 use quorate_types::array::PgArray;
@@ -56,7 +57,7 @@ pub(crate) fn define(all: &mut Registry) {
     );
     all.add("pg_ts_not(tsquery) tsquery", |_, v| {
         let Query(node) = query_of(&v[0])?;
-        Ok(shown(&Query(node.map(|node| Node::Not(node.into())))))
+        combined(&Query(node.map(|node| Node::Not(node.into()))))
     });
     all.add(
         [
@@ -101,8 +102,12 @@ fn define_ranks_and_lexemes(all: &mut Registry) {
             let message = "lexeme array may not contain nulls";
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
-        let lexemes = texts(call, v, 0)?.into_iter();
-        let entries = lexemes.map(|lexeme| Entry { lexeme, places: vec![] });
+        let lexemes = texts(call, v, 0)?;
+        if lexemes.iter().any(String::is_empty) {
+            let message = "lexeme array may not contain empty strings";
+            return Err(SqlError::new(SqlState::ZERO_LENGTH_CHARACTER_STRING, message));
+        }
+        let entries = lexemes.into_iter().map(|lexeme| Entry { lexeme, places: vec![] });
         Ok(shown(&Vector::of(entries.collect())))
     });
     all.add(
@@ -117,6 +122,13 @@ fn define_ranks_and_lexemes(all: &mut Registry) {
 
 fn shown(value: &impl ToString) -> Datum<'static> {
     of_string(value.to_string())
+}
+
+/// A query that is made of others, unless it is too deep to be read again.
+fn combined(query: &Query) -> SqlResult<Datum<'static>> {
+    let text = query.to_string();
+    Query::parse(&text, None)?;
+    Ok(of_string(text))
 }
 
 fn bytes<'a>(value: &'a Datum<'_>) -> SqlResult<&'a [u8]> {
@@ -207,7 +219,7 @@ fn matches(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 pub fn concat(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     Ok(match call.ret {
         PgType::Simple(Simple::TsQuery) => {
-            shown(&query_of(&v[0])?.with(query_of(&v[1])?, Node::Or))
+            combined(&query_of(&v[0])?.with(query_of(&v[1])?, Node::Or))?
         }
         _ => shown(&vector_of(&v[0])?.followed_by(vector_of(&v[1])?)),
     })
@@ -215,7 +227,7 @@ pub fn concat(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 
 /// `&&` of queries.
 pub fn both(v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    Ok(shown(&query_of(&v[0])?.with(query_of(&v[1])?, Node::And)))
+    combined(&query_of(&v[0])?.with(query_of(&v[1])?, Node::And))
 }
 
 fn weighted(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
@@ -241,10 +253,10 @@ fn phrase(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         })?,
         _ => 1,
     };
-    Ok(shown(&match (query_of(&v[0])?.0, query_of(&v[1])?.0) {
+    combined(&match (query_of(&v[0])?.0, query_of(&v[1])?.0) {
         (Some(a), Some(b)) => Query(Some(Node::Phrase(a.into(), b.into(), distance))),
         (a, b) => Query(a.or(b)),
-    }))
+    })
 }
 
 fn ranked(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
@@ -284,8 +296,8 @@ fn weights(call: &Call<'_>, value: &Datum<'_>) -> SqlResult<Weights> {
 
 fn removed(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let gone = match call.types[1] {
-        PgType::Array(_) => texts(call, v, 1)?,
-        _ => vec![string(&v[1])?.to_owned()],
+        PgType::Array(_) => HashSet::from_iter(texts(call, v, 1)?),
+        _ => HashSet::from([string(&v[1])?.to_owned()]),
     };
     let document = vector_of(&v[0])?;
     let left = document.entries().iter().filter(|entry| !gone.contains(&entry.lexeme)).cloned();
@@ -305,7 +317,7 @@ fn filtered(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         weight.ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message()))
     };
     let letters = arrays::array(&v[1], call.types[1])?.items;
-    let weights = letters.iter().map(weight).collect::<SqlResult<Vec<_>>>()?;
+    let weights = letters.iter().map(weight).collect::<SqlResult<BTreeSet<_>>>()?;
     let mut entries = vector_of(&v[0])?.entries().to_vec();
     entries.retain_mut(|entry| {
         entry.places.retain(|(_, weight)| weights.contains(weight));

@@ -5,6 +5,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::fulltext::config::TOKEN_TYPES;
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::search::vector;
+use quorate_types::text::cut_name;
 use quorate_types::{PgType, RowType, Simple};
 
 use crate::call::{Arg, Call, Resolved, Rows, of_string, string};
@@ -75,10 +76,10 @@ fn rows(
 }
 
 fn token_types(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
-    let name = match v[0].int() {
-        Ok(PARSER) => "default".to_owned(),
-        Ok(oid) => oid.to_string(),
-        Err(_) => string(&v[0])?.to_owned(),
+    let name = match &v[0] {
+        Datum::Int(PARSER) => "default".to_owned(),
+        Datum::Int(oid) => oid.to_string(),
+        name => cut_name(string(name)?).to_owned(),
     };
     if !matches!(name.as_str(), "default" | "pg_catalog.default") {
         let message = format!("text search parser \"{name}\" does not exist");

@@ -8,6 +8,7 @@ use quorate_types::fulltext::vector::Vector;
 use quorate_types::json::{self, Json};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::search::query;
+use quorate_types::watchdog::Reported as _;
 
 use crate::call::Call;
 use crate::registry::Registry;
@@ -93,7 +94,8 @@ fn document(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         let message = format!("wrong flag in flag array: \"{flag}\"");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    found.retain(|(kind, _)| flags.iter().any(|(_, flag)| flag == kind || flag == "all"));
+    found
+        .retain(|(kind, _)| flags.iter().reported().any(|(_, flag)| flag == kind || flag == "all"));
     let texts = found.iter().map(|(_, text)| text.as_str());
     Ok(Vector::of_texts(&config, texts).to_string().into_bytes().into())
 }

@@ -4,6 +4,7 @@ use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::pattern::{Groups, Options, Pattern};
+use quorate_types::watchdog::Reported as _;
 use quorate_types::{PgType, watchdog};
 
 use super::strings::int;
@@ -290,7 +291,7 @@ fn replace(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 
 /// Writes a replacement: `\1` is the first group, `\&` the whole match.
 fn write_replacement(by: &str, text: &str, groups: &Groups, out: &mut String) {
-    let mut rest = by.chars().peekable();
+    let mut rest = by.chars().reported().peekable();
     while let Some(c) = rest.next() {
         let next = if c == '\\' { rest.peek().copied() } else { None };
         let group = match next {
@@ -323,7 +324,7 @@ fn similar_to_escape(pattern: &str, escape: Option<&str>) -> SqlResult<String> {
     }
     let mut out = String::from("^(?:");
     let (mut escaped, mut inside, mut marks) = (false, false, 0);
-    for c in pattern.chars() {
+    for c in pattern.chars().reported() {
         if std::mem::take(&mut escaped) {
             if c != '"' || inside {
                 out.extend(['\\', c]);

@@ -9,6 +9,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::{Numeric, out_of_range};
 use quorate_types::text::from_text;
+use quorate_types::watchdog::Reported as _;
 use quorate_types::{PgType, letters, text, watchdog};
 
 use crate::call::{Call, Evaluator};
@@ -248,16 +249,17 @@ fn size_bytes(text: &str) -> SqlResult<i64> {
 }
 
 fn trim(v: &[Datum<'_>], front: bool, back: bool) -> SqlResult<Datum<'static>> {
-    let set = match v.get(1) {
-        Some(set) => string(set)?.to_owned(),
-        None => " ".to_owned(),
+    let set = v.get(1).map_or(Ok(" "), string)?;
+    let is_trimmed = |c: char| {
+        watchdog::progress(set.len());
+        set.contains(c)
     };
     let mut value = string(&v[0])?;
     if front {
-        value = value.trim_start_matches(|c| set.contains(c));
+        value = value.trim_start_matches(is_trimmed);
     }
     if back {
-        value = value.trim_end_matches(|c| set.contains(c));
+        value = value.trim_end_matches(is_trimmed);
     }
     Ok(of_string(value))
 }
@@ -273,8 +275,8 @@ fn replace(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 }
 
 fn translate(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let from: Vec<char> = string(&v[1])?.chars().collect();
-    let to: Vec<char> = string(&v[2])?.chars().collect();
+    let from: Vec<char> = string(&v[1])?.chars().reported().collect();
+    let to: Vec<char> = string(&v[2])?.chars().reported().collect();
     let map = |c: char| {
         watchdog::progress(size_of_val(&from[..]));
         from.iter().position(|f| *f == c).map_or(Some(c), |i| to.get(i).copied())
@@ -305,16 +307,15 @@ pub fn check_size(bytes: usize) -> SqlResult<()> {
 fn pad(v: &[Datum<'_>], left: bool) -> SqlResult<Datum<'static>> {
     let value = string(&v[0])?;
     let length = usize::try_from(int(&v[1])?.max(0)).unwrap_or(0);
-    let fill: Vec<char> = match v.get(2) {
-        Some(fill) => string(fill)?.chars().collect(),
-        None => vec![' '],
-    };
+    let fill = v.get(2).map_or(Ok(" "), string)?;
     check_size(length.saturating_mul(4))?;
     let have = value.chars().count();
     if have >= length || fill.is_empty() {
         return Ok(of_string(value.chars().take(length).collect::<String>()));
     }
-    let padding: String = fill.iter().cycle().take(length - have).collect();
+    let fill_length = fill.chars().count();
+    let mut padding = fill.repeat((length - have) / fill_length);
+    padding.extend(fill.chars().take((length - have) % fill_length));
     Ok(of_string(if left { padding + value } else { value.to_owned() + &padding }))
 }
 
@@ -333,10 +334,9 @@ fn split_part(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             "field position must not be zero",
         ));
     }
-    let parts: Vec<&str> = if by.is_empty() { vec![value] } else { value.split(by).collect() };
-    let all = i64::try_from(parts.len()).unwrap_or(i64::MAX);
-    let at = if n > 0 { n - 1 } else { all + n };
-    let part = usize::try_from(at).ok().and_then(|i| parts.get(i)).copied();
+    let parts = || value.splitn(if by.is_empty() { 1 } else { usize::MAX }, by).reported();
+    let at = if n > 0 { n - 1 } else { parts().count() as i64 + n };
+    let part = usize::try_from(at).ok().and_then(|at| parts().nth(at));
     Ok(of_string(part.unwrap_or("")))
 }
 
@@ -358,6 +358,7 @@ fn chr(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 }
 
 fn quote_literal(value: &str) -> String {
+    watchdog::reserve(2 * value.len());
     let quoted = value.replace('\'', "''");
     if value.contains('\\') {
         format!(" E'{}'", quoted.replace('\\', "\\\\")).trim_start().to_owned()
@@ -367,6 +368,7 @@ fn quote_literal(value: &str) -> String {
 }
 
 fn quote_ident(value: &str) -> String {
+    watchdog::reserve(2 * value.len());
     match quorate_types::keywords::is_quoted(value) {
         true => format!("\"{}\"", value.replace('"', "\"\"")),
         false => value.to_owned(),
@@ -429,7 +431,7 @@ fn like_escape(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 fn similar(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let escape = string(&v[1])?.chars().next();
     let mut out = String::from("^(?:");
-    let mut pattern = string(&v[0])?.chars();
+    let mut pattern = string(&v[0])?.chars().reported();
     let mut inside = false;
     while let Some(c) = pattern.next() {
         if Some(c) == escape {
@@ -497,7 +499,7 @@ fn encode(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         "hex" => Ok(of_string(hex::encode(value))),
         "base64" => Ok(of_string(super::base64::encode(value))),
         "escape" => {
-            let escaped = value.iter().map(|byte| match byte {
+            let escaped = value.iter().reported().map(|byte| match byte {
                 0 | 0x80.. => format!("\\{byte:03o}"),
                 b'\\' => String::from("\\\\"),
                 _ => char::from(*byte).to_string(),
@@ -643,7 +645,6 @@ fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             next += 1;
         }
         next = place.unwrap_or(next);
-        check_size(width)?;
         let kind = format.next().ok_or_else(|| wrong("unterminated format() type specifier"))?;
         if !matches!(kind, 's' | 'I' | 'L') {
             let message = format!("unrecognized format() type specifier \"{kind}\"");
@@ -665,8 +666,9 @@ fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             (_, value) => quote_literal(&shown(value, *ty)?),
         };
         watchdog::progress(text.len());
+        check_size(width)?;
         let blanks = " ".repeat(width.saturating_sub(text.chars().count()));
-        out.push_str(&if left { text + &blanks } else { blanks + &text });
+        out.extend(if left { [text, blanks] } else { [blanks, text] });
     }
     Ok(of_string(out))
 }

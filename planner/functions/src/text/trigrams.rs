@@ -6,6 +6,7 @@
 use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
+use quorate_types::watchdog::Reported as _;
 use quorate_types::{PgType, letters, style, watchdog};
 
 use crate::call::Call;
@@ -94,7 +95,7 @@ pub(crate) fn define(all: &mut Registry) {
         Ok(Datum::Float4(Measure::Whole.threshold() as f32))
     });
     all.add("show_trgm(text) text[]", |_, v| {
-        let mut all: Vec<_> = trigrams(string(&v[0])?).into_iter().map(shown).collect();
+        let mut all: Vec<_> = trigrams(string(&v[0])?).into_iter().reported().map(shown).collect();
         all.sort_unstable();
         PgArray::of(all.into_iter().map(|sorted| of_string(sorted.1)).collect()).datum(PgType::Text)
     });
@@ -130,11 +131,12 @@ fn folded(c: char) -> char {
 
 /// The trigrams of each word of a part of a text. An end at which the text goes on is not padded.
 fn words_of_part(part: &[char], [is_start, is_end]: [bool; 2]) -> Vec<Vec<Trigram>> {
-    let words: Vec<&[char]> = part.split(|c| *c == ' ').collect();
+    let words: Vec<&[char]> = part.split(|c| *c == ' ').reported().collect();
     let padded = |(place, word): (usize, &&[char])| {
         let before = if place > 0 || is_start { 2 } else { 0 };
         let after = usize::from(place + 1 < words.len() || is_end);
         watchdog::progress(word.len());
+        watchdog::reserve(word.len() * size_of::<Trigram>());
         let all = [&[' '; 2][..before], word, &[' '][..after]].concat();
         all.windows(3).map(|window| [window[0], window[1], window[2]]).collect()
     };
@@ -142,6 +144,7 @@ fn words_of_part(part: &[char], [is_start, is_end]: [bool; 2]) -> Vec<Vec<Trigra
 }
 
 fn words(text: &str) -> Vec<Vec<Trigram>> {
+    watchdog::reserve(text.len() * size_of::<Trigram>());
     words_of_part(&text.chars().map(folded).collect::<Vec<_>>(), [true; 2])
 }
 
@@ -158,7 +161,7 @@ pub fn trigrams(text: &str) -> Vec<Trigram> {
 
 /// Trigrams that every text has which matches a `LIKE` pattern.
 pub fn required_by(pattern: &str) -> Vec<Trigram> {
-    let (mut parts, mut chars) = (vec![Vec::new()], pattern.chars());
+    let (mut parts, mut chars) = (vec![Vec::new()], pattern.chars().reported());
     while let Some(c) = chars.next() {
         match (c, parts.last_mut()) {
             ('%' | '_', _) | (_, None) => parts.push(Vec::new()),
@@ -177,6 +180,7 @@ pub fn required_by(pattern: &str) -> Vec<Trigram> {
 fn best_part(wanted: &[Trigram], words: &[Vec<Trigram>], is_strict: bool) -> f32 {
     let (all, mut is_first) = (words.concat(), Vec::new());
     words.iter().for_each(|word| is_first.extend((0..word.len()).map(|place| place == 0)));
+    watchdog::reserve(2 * size_of_val(&all[..]));
     let set = as_set(all.clone());
     let ids: Vec<usize> =
         all.iter().filter_map(|trigram| set.binary_search(trigram).ok()).collect();

@@ -4,13 +4,14 @@ use quorate_types::PgType;
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::watchdog::Reported as _;
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::call::{of_string, string};
 
 /// A text in one of the normal forms.
 pub fn normalize(v: &[Datum<'_>]) -> SqlResult<String> {
-    let text = string(&v[0])?;
+    let text = string(&v[0])?.chars().reported();
     let form = v.get(1).map(string).transpose()?.unwrap_or("NFC");
     Ok(match form.to_uppercase().as_str() {
         "NFC" => text.nfc().collect(),

@@ -488,7 +488,7 @@ fn make_timestamp(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>>
     let inside =
         (0..=24).contains(&hour) && (0..60).contains(&minute) && (0.0..=60.0).contains(&second);
     let micros = (second * SECOND as f64).round_ties_even() as i64;
-    let time = (hour * 60 + minute) * 60 * SECOND + micros;
+    let time = (hour * 60 + minute).saturating_mul(60 * SECOND).saturating_add(micros);
     if !inside || time > DAY {
         return Err(SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,

@@ -130,6 +130,10 @@ pub fn apply(
     if function.0.is_strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
     }
+    if args.len() > 3 {
+        // A function with many arguments may copy one large value for each of them.
+        watchdog::reserve(args.iter().map(Datum::length).sum());
+    }
     let value = code(&Call { name: function.0.name, types, ret }, args)?;
     watchdog::progress(args.iter().chain([&value]).map(Datum::length).sum());
     Ok(value)

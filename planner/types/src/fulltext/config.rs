@@ -1,5 +1,6 @@
 //! Text search configurations, which turn the words of a text into lexemes.
 
+use crate::watchdog::Reported as _;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt;
@@ -168,7 +169,7 @@ impl Analyzer {
     pub fn lexemes(&self, text: &str) -> (Vec<(String, u16)>, u16) {
         let mut lexemes = Vec::new();
         let mut position = 0;
-        for verdict in self.tokens(text).into_iter().map(|token| self.verdict(token)) {
+        for verdict in self.tokens(text).into_iter().reported().map(|token| self.verdict(token)) {
             position = POSITION_MAX.min(position + u16::from(verdict != Verdict::Unknown));
             if let Verdict::Lexeme(lexeme) = verdict {
                 lexemes.push((lexeme, position));

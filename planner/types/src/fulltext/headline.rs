@@ -90,6 +90,7 @@ fn pieces<'t>(analyzer: &Analyzer, text: &'t str, query: &Query) -> Vec<Piece<'t
     let mut end = 0;
     let mut position = 0;
     for token in analyzer.tokens(text) {
+        watchdog::progress(size_of_val(&operands[..]));
         let start = token.1.as_ptr().addr() - text.as_ptr().addr();
         all.extend((end < start).then(|| blank(&text[end..start])));
         let verdict = analyzer.verdict(token);
@@ -158,6 +159,7 @@ impl Chooser<'_> {
     }
 
     fn count(&self, stretch: &mut Stretch, at: usize, sign: i64) {
+        watchdog::step();
         stretch.words += sign * self.pieces[at].words();
         stretch.hits += sign * self.pieces[at].hits();
     }

@@ -18,6 +18,8 @@ pub mod words;
 #[cfg(test)]
 mod tests;
 
+use crate::watchdog;
+
 /// The reason why a text is malformed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Malformed(pub String);
@@ -70,6 +72,7 @@ impl Weight {
 
 /// Appends a lexeme in quotes.
 fn quote(lexeme: &str, out: &mut String) {
+    watchdog::progress(lexeme.len());
     out.push('\'');
     for c in lexeme.chars() {
         if matches!(c, '\'' | '\\') {

@@ -7,6 +7,7 @@ use super::config::Analyzer;
 use super::vector::Vector;
 use super::{Malformed, POSITION_MAX, Weight, quote, take_lexeme};
 use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 /// How deep parentheses and `!` may nest. A chain of operators is as deep as it is long.
 const DEPTH_MAX: usize = 200;
@@ -226,7 +227,7 @@ fn node_of(bytes: &[u8], depth: usize) -> Option<(Node, &[u8])> {
     }
     match bytes {
         [1, weights, prefix, rest @ ..] => {
-            let end = rest.iter().position(|byte| *byte == 0)?;
+            let end = rest.iter().position(|byte| *byte == 0).filter(|end| *end > 0)?;
             let lexeme = std::str::from_utf8(&rest[..end]).ok()?.to_owned();
             let operand = Operand { lexeme, weights: *weights & 15, prefix: *prefix != 0 };
             Some((Node::Value(operand), &rest[end + 1..]))
@@ -239,7 +240,8 @@ fn node_of(bytes: &[u8], depth: usize) -> Option<(Node, &[u8])> {
             let (distance, rest) = match code {
                 4 => {
                     let (distance, rest) = rest.split_first_chunk::<2>()?;
-                    (u16::from_be_bytes(*distance), rest)
+                    let distance = u16::from_be_bytes(*distance);
+                    ((distance <= POSITION_MAX + 1).then_some(distance)?, rest)
                 }
                 _ => (0, rest),
             };
@@ -530,7 +532,7 @@ pub fn find(document: &Vector, operand: &Operand) -> Places {
     let entries = document.entries();
     let from = entries.partition_point(|entry| entry.lexeme < operand.lexeme);
     let mut found: Places = None;
-    for entry in &entries[from..] {
+    for entry in entries[from..].iter().reported() {
         let fits = match operand.prefix {
             true => entry.lexeme.starts_with(&operand.lexeme),
             false => entry.lexeme == operand.lexeme,

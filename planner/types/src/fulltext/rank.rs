@@ -4,6 +4,7 @@ use super::query::{Look, Node, Operand, Query, find};
 use super::vector::{Entry, Vector};
 use super::{POSITION_MAX, Weight};
 use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 /// How much words of the weights `D`, `C`, `B` and `A` count.
 pub type Weights = [f32; 4];
@@ -22,7 +23,7 @@ fn entries<'a>(document: &'a Vector, operand: &Operand) -> &'a [Entry] {
         true => entry.lexeme.starts_with(&operand.lexeme),
         false => entry.lexeme == operand.lexeme,
     };
-    &all[from..from + all[from..].iter().take_while(fits).count()]
+    &all[from..from + all[from..].iter().reported().take_while(fits).count()]
 }
 
 /// The operands of a query, each once.
@@ -142,7 +143,7 @@ pub fn rank_covers(weights: &Weights, document: &Vector, query: &Query, how: i32
     let Some(node) = &query.0 else { return 0.0 };
     let mut all: Vec<(u16, Weight)> = Vec::new();
     node.operands(&mut |operand| {
-        let places = entries(document, operand).iter().flat_map(|entry| &entry.places);
+        let places = entries(document, operand).iter().reported().flat_map(|entry| &entry.places);
         all.extend(places.filter(|(_, weight)| operand.counts(*weight)));
     });
     all.sort_unstable();

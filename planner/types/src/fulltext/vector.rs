@@ -1,5 +1,8 @@
 //! `tsvector`: the lexemes of a document, each with its places.
 
+use crate::watchdog;
+use crate::watchdog::Reported as _;
+use std::collections::HashSet;
 use std::fmt;
 
 use super::config::Analyzer;
@@ -51,6 +54,7 @@ impl Vector {
         let place = |position: u16| (POSITION_MAX.min(position + after), Weight::D);
         let entries = lexemes
             .into_iter()
+            .reported()
             .map(|(lexeme, position)| Entry { lexeme, places: vec![place(position)] });
         (entries.collect(), POSITION_MAX.min(last + after))
     }
@@ -85,6 +89,7 @@ impl Vector {
         let mut entries = Vec::new();
         let mut rest = text.trim_start();
         while !rest.is_empty() {
+            watchdog::step();
             let Some((lexeme, after)) = take_lexeme(rest, &[':']).map_err(|()| wrong())? else {
                 return Err(wrong());
             };
@@ -92,9 +97,10 @@ impl Vector {
             let mut places = Vec::new();
             if let Some(list) = rest.strip_prefix(':') {
                 let end = list.find(char::is_whitespace).unwrap_or(list.len());
-                for place in list[..end].split(',') {
+                for place in list[..end].split(',').reported() {
                     let digits = place.trim_end_matches(|c: char| !c.is_ascii_digit());
-                    let weight = match place[digits.len()..].chars().collect::<Vec<_>>()[..] {
+                    let weight = match place[digits.len()..].chars().take(2).collect::<Vec<_>>()[..]
+                    {
                         [] => Weight::D,
                         [letter] => Weight::of(letter).ok_or_else(wrong)?,
                         _ => return Err(wrong()),
@@ -129,8 +135,9 @@ impl Vector {
     /// Sets the weight of all lexemes, or of those in `only`.
     #[must_use]
     pub fn weighted(mut self, weight: Weight, only: Option<&[String]>) -> Self {
+        let only = only.map(HashSet::<&String>::from_iter);
         for entry in &mut self.0 {
-            if only.is_none_or(|only| only.contains(&entry.lexeme)) {
+            if only.as_ref().is_none_or(|only| only.contains(&entry.lexeme)) {
                 entry.places.iter_mut().for_each(|place| place.1 = weight);
             }
         }
@@ -161,14 +168,14 @@ impl Vector {
     pub fn from_binary(bytes: &[u8]) -> Option<Self> {
         let (count, mut rest) = bytes.split_first_chunk::<4>()?;
         let mut entries = Vec::new();
-        for _ in 0..u32::from_be_bytes(*count) {
-            let end = rest.iter().position(|byte| *byte == 0)?;
+        for _ in (0..u32::from_be_bytes(*count)).reported() {
+            let end = rest.iter().position(|byte| *byte == 0).filter(|end| *end > 0)?;
             let lexeme = std::str::from_utf8(&rest[..end]).ok()?.to_owned();
             let (count, mut after) = rest[end + 1..].split_first_chunk::<2>()?;
             let mut places = Vec::new();
             for _ in 0..u16::from_be_bytes(*count) {
                 let (place, more) = after.split_first_chunk::<2>()?;
-                let place = u16::from_be_bytes(*place);
+                let place = Some(u16::from_be_bytes(*place)).filter(|at| at & POSITION_MAX > 0)?;
                 places.push((place & POSITION_MAX, Weight::ALL[usize::from(place >> 14)]));
                 after = more;
             }

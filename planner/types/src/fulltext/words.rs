@@ -2,6 +2,7 @@
 //! words with hyphens and of URLs the parts come after the whole.
 
 use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 /// What a token is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +79,9 @@ pub fn tamil_tokens(text: &str) -> Vec<Token<'_>> {
 
 /// The length of the longest start of `text` whose characters are all of a kind.
 fn run(text: &str, of: impl Fn(char) -> bool) -> usize {
-    text.find(|c| !of(c)).unwrap_or(text.len())
+    let length = text.find(|c| !of(c)).unwrap_or(text.len());
+    watchdog::progress(length);
+    length
 }
 
 fn is_word(c: char) -> bool {
@@ -166,7 +169,7 @@ fn token<'a>(text: &'a str, at: usize, out: &mut Vec<Token<'a>>) -> Option<usize
     if let Some(length) = compound(rest) {
         let whole = &rest[..length];
         out.push((class(whole, [Kind::AsciiCompound, Kind::Compound, Kind::NumCompound]), whole));
-        for part in whole.split('-') {
+        for part in whole.split('-').reported() {
             out.push((class(part, [Kind::AsciiPart, Kind::Part, Kind::NumPart]), part));
         }
         return Some(at + length);
@@ -188,6 +191,7 @@ fn class(word: &str, [ascii, letters, numbers]: [Kind; 3]) -> Kind {
 
 /// `<a href="x">`, `</p>`, `<!-- … -->`; a script with all that is in it.
 fn markup(text: &str) -> Option<usize> {
+    watchdog::progress(text.len());
     let inside = &text[1..];
     if inside.starts_with("!--") {
         return text.find("-->").map(|end| end + 3);

@@ -15,6 +15,7 @@ use crate::moment::Moment;
 use crate::numeric::Numeric;
 use crate::pattern::{Options, Pattern};
 use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 /// The id of an object that is no part of the document, such as that of a variable.
 const OTHER_OBJECT_ID: i64 = 10_000_000_000;
@@ -129,13 +130,16 @@ struct Scope<'a> {
 
 fn member<'j>(item: &'j Json, key: &str) -> Option<&'j Json> {
     let Json::Object(members) = item else { return None };
+    watchdog::progress(size_of_val(&members[..]));
     members.iter().find(|(name, _)| name == key).map(|(_, node)| &node.value)
 }
 
 fn children(item: &Json) -> Option<Vec<&Json>> {
     match item {
-        Json::Array(items) => Some(items.iter().map(|node| &node.value).collect()),
-        Json::Object(members) => Some(members.iter().map(|(_, node)| &node.value).collect()),
+        Json::Array(items) => Some(items.iter().reported().map(|node| &node.value).collect()),
+        Json::Object(members) => {
+            Some(members.iter().reported().map(|(_, node)| &node.value).collect())
+        }
         _ => None,
     }
 }
@@ -189,6 +193,7 @@ impl Scope<'_> {
     fn operands(self, expr: &Expr) -> Result<Vec<Json>, Stop> {
         let mut found = Vec::new();
         let mut keep = |item: &Json| {
+            watchdog::step();
             found.push(item.clone());
             Ok(())
         };
@@ -261,7 +266,7 @@ impl Scope<'_> {
     /// One true outcome suffices, except in strict mode if another is unknown.
     fn any(self, outcomes: impl Iterator<Item = Option<bool>>) -> Option<bool> {
         let mut all = Some(false);
-        for outcome in outcomes.filter(|outcome| *outcome != Some(false)) {
+        for outcome in outcomes.reported().filter(|outcome| *outcome != Some(false)) {
             all = outcome;
             if outcome.is_some() == self.lax {
                 break;
@@ -280,6 +285,7 @@ impl Scope<'_> {
 
     #[recursive::recursive]
     fn walk(self, steps: &[Step], item: &Json, sink: Sink<'_>) -> Flow {
+        watchdog::step();
         let Some((step, rest)) = steps.split_first() else { return sink(item) };
         let behind = Self { skips: self.skips || matches!(step, Step::Descendants(..)), ..self };
         let next: Sink<'_> = &mut |item| behind.walk(rest, item, sink);

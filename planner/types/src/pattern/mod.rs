@@ -23,9 +23,23 @@ pub use tree::Groups;
 use tree::Node;
 
 use crate::error::SqlResult;
+use crate::watchdog::Reported as _;
+use crate::{allocator, watchdog};
 
 /// Patterns that a thread keeps.
 const KEPT_MAX: usize = 32;
+
+/// Bytes that those patterns may hold, apart from the last one used.
+const KEPT_BYTES_MAX: usize = 32 << 20;
+
+/// The longest text that the crate `regex` compiles, and the multiple of it that this takes.
+const FAST_TEXT_BYTES_MAX: usize = 512 << 10;
+const FAST_COMPILING_FACTOR: usize = 32;
+
+/// Nothing stops a search of the crate `regex`, whose time is at most the product of the pattern's
+/// steps and the text's bytes. The crate gets short patterns, and others up to this product.
+const FAST_STEPS_MAX: usize = 256;
+const FAST_WORK_MAX: usize = 1 << 24;
 
 /// Bytes of memory that a pattern may take in the crate `regex`.
 const FAST_BYTES_MAX: usize = 4 << 20;
@@ -42,6 +56,8 @@ pub struct Pattern {
     refers: bool,
     /// The pattern compiled by the `regex` crate, to find whether and where a match begins.
     fast: Option<regex::Regex>,
+    /// The memory that the pattern holds.
+    bytes: usize,
 }
 
 type Kept = VecDeque<(String, Options, Arc<Pattern>)>;
@@ -61,27 +77,40 @@ impl Pattern {
             };
             let pattern = Arc::clone(&entry.2);
             kept.push_front(entry);
-            kept.truncate(KEPT_MAX);
+            if known.is_none() {
+                let mut bytes = 0;
+                let fits = kept.iter().skip(1).take(KEPT_MAX - 1).take_while(|(text, _, older)| {
+                    bytes += text.len() + older.bytes;
+                    bytes <= KEPT_BYTES_MAX
+                });
+                let count = 1 + fits.count();
+                kept.truncate(count);
+            }
             Ok(pattern)
         })
     }
 
     fn new(text: &str, options: Options) -> SqlResult<Self> {
         let parsed = parse::parse(text, options)?;
-        let mut same = String::new();
-        let fast = write_branches(&parsed.branches, &mut same)
-            .then(|| regex::RegexBuilder::new(&same).size_limit(FAST_BYTES_MAX).build().ok());
+        let balance_before = allocator::balance();
+        let whole = Program::new(&parsed.branches)?;
+        let tree = (parsed.groups > 0).then(|| Node::new(&parsed.branches)).transpose()?;
+        let fast = compile_fast(&parsed.branches);
         Ok(Self {
-            whole: Program::new(&parsed.branches)?,
+            whole,
             short: tree::is_short(&parsed.branches),
-            tree: match parsed.groups {
-                0 => None,
-                _ => Some(Node::new(&parsed.branches)?),
-            },
+            tree,
             groups: parsed.groups,
             refers: parsed.branches.iter().flatten().any(Piece::refers),
-            fast: fast.flatten(),
+            fast,
+            bytes: allocator::balance().wrapping_sub(balance_before).unsigned_abs(),
         })
+    }
+
+    fn fast_for(&self, text: &str) -> Option<&regex::Regex> {
+        let steps = self.whole.size();
+        let is_quick = steps <= FAST_STEPS_MAX || steps.saturating_mul(text.len()) <= FAST_WORK_MAX;
+        self.fast.as_ref().filter(|_| is_quick)
     }
 
     /// How many groups capture.
@@ -91,7 +120,7 @@ impl Pattern {
 
     /// Whether there is a match anywhere.
     pub fn is_match(&self, text: &str) -> bool {
-        match &self.fast {
+        match self.fast_for(text) {
             Some(fast) => fast.is_match(text),
             None if self.refers => self.find(text, 0).is_some(),
             None => self.whole.first(text, 0).is_some(),
@@ -100,7 +129,7 @@ impl Pattern {
 
     /// The first match at or after an offset: its start and end, then those of each group.
     pub fn find(&self, text: &str, from: usize) -> Option<Groups> {
-        let begin = match &self.fast {
+        let begin = match self.fast_for(text) {
             Some(fast) => fast.find_at(text, from)?.start(),
             None => self.whole.first(text, from)?,
         };
@@ -121,13 +150,23 @@ impl Pattern {
     }
 }
 
+fn compile_fast(branches: &[Vec<Piece>]) -> Option<regex::Regex> {
+    let mut text = String::new();
+    write_branches(branches, &mut text).then_some(())?;
+    watchdog::reserve(FAST_BYTES_MAX + text.len() * FAST_COMPILING_FACTOR);
+    regex::RegexBuilder::new(&text).size_limit(FAST_BYTES_MAX).build().ok()
+}
+
 /// Writes alternatives in the syntax of the `regex` crate. Returns whether that is possible.
 fn write_branches(branches: &[Vec<Piece>], out: &mut String) -> bool {
     branches.iter().enumerate().all(|(i, branch)| {
         if i > 0 {
             out.push('|');
         }
-        branch.iter().all(|piece| write_piece(piece, out))
+        branch
+            .iter()
+            .reported()
+            .all(|piece| write_piece(piece, out) && out.len() <= FAST_TEXT_BYTES_MAX)
     })
 }
 

@@ -6,12 +6,17 @@ use std::sync::Arc;
 use super::set::{Set, class};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::letters;
+use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 /// Times a repetition may ask for.
 const TIMES_MAX: u32 = 255;
 
 /// How deep parentheses may nest.
 const DEPTH_MAX: usize = 200;
+
+/// How many groups may capture. The tree that finds them has a level for each.
+const GROUPS_MAX: usize = 10_000;
 
 /// How a pattern is read: the letters of the embedded options and of functions' last argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -153,13 +158,13 @@ const RANGE: &str = "invalid character range";
 
 /// Reads a pattern.
 pub fn parse(pattern: &str, options: Options) -> SqlResult<Parsed> {
-    let text: Vec<char> = pattern.chars().collect();
+    let text: Vec<char> = pattern.chars().reported().collect();
     let mut parser = Parser { text, at: 0, options, groups: 0, closed: Vec::new(), looking: false };
     parser.prefixes()?;
     if parser.options.literal {
         let rest = parser.text[parser.at..].to_vec();
         let one = |c: &char| Piece::One(Arc::new(parser.set_of(u32::from(*c))));
-        return Ok(Parsed { branches: vec![rest.iter().map(one).collect()], groups: 0 });
+        return Ok(Parsed { branches: vec![rest.iter().reported().map(one).collect()], groups: 0 });
     }
     let branches = parser.branches(0)?;
     Ok(Parsed { branches, groups: parser.groups })
@@ -190,6 +195,7 @@ impl Parser {
     }
 
     fn next(&mut self) -> Option<char> {
+        watchdog::step();
         let c = self.peek();
         self.at += usize::from(c.is_some());
         c
@@ -436,6 +442,9 @@ impl Parser {
             captures = false;
         }
         self.groups += usize::from(captures);
+        if self.groups > GROUPS_MAX {
+            return Err(invalid("regular expression is too complex"));
+        }
         let number = self.groups;
         let inside = self.closed_branches(depth)?;
         if captures {

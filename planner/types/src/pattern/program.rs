@@ -87,6 +87,11 @@ impl Program {
         Ok(program)
     }
 
+    /// The number of steps.
+    pub fn size(&self) -> usize {
+        self.steps.len()
+    }
+
     fn push(&mut self, step: Step) -> SqlResult<usize> {
         if self.steps.len() >= STEPS_MAX {
             return Err(super::parse::invalid("regular expression is too complex"));
@@ -131,7 +136,9 @@ impl Program {
     }
 
     fn pieces(&mut self, pieces: &[Piece]) -> SqlResult<()> {
+        watchdog::step();
         for piece in pieces {
+            watchdog::step();
             match piece {
                 Piece::One(set) => drop(self.push(Step::One(Arc::clone(set)))?),
                 Piece::At(place) => drop(self.push(Step::At(*place))?),
@@ -211,6 +218,7 @@ impl Program {
         anywhere: bool,
         mut tell: impl FnMut(usize, usize) -> Next,
     ) {
+        watchdog::progress(self.steps.len());
         let mut now = Threads::new(self.steps.len());
         let mut next = Threads::new(self.steps.len());
         // Matches that began here or later are of no interest.

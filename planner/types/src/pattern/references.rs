@@ -1,5 +1,6 @@
 //! Matches patterns with back references, by trying the ways in which their parts can end. That may
-//! take exponential time, so each step reports to the watchdog.
+//! take exponential time, and stack for each part that has matched, so each step reports to the
+//! watchdog.
 
 use super::tree::{Groups, Kind, Node};
 use crate::{letters, watchdog};
@@ -9,6 +10,7 @@ type Then<'a> = &'a mut dyn FnMut(usize, &mut Groups) -> bool;
 
 /// The length of the start of `rest` that repeats a text.
 fn repeated(wanted: &str, rest: &str, ignores_case: bool) -> Option<usize> {
+    watchdog::progress(wanted.len());
     let mut rest = rest.chars();
     wanted.chars().try_fold(0, |length, c| {
         let same = |other: &char| {
@@ -35,13 +37,15 @@ impl Node {
     }
 
     /// Calls `then` for each way to match from a place, in the order of preference.
-    #[recursive::recursive]
     fn walk(&self, text: &str, from: usize, groups: &mut Groups, then: Then<'_>) -> bool {
-        watchdog::step();
+        watchdog::deeper(|| self.walk_here(text, from, groups, then))
+    }
+
+    fn walk_here(&self, text: &str, from: usize, groups: &mut Groups, then: Then<'_>) -> bool {
         let then = &mut |end: usize, groups: &mut Groups| {
             let before =
                 Vec::from_iter(self.groups.iter().map(|n| groups[*n].replace((from, end))));
-            let is_over = then(end, groups);
+            let is_over = watchdog::deeper(|| then(end, groups));
             self.groups.iter().zip(before).for_each(|(number, before)| groups[*number] = before);
             is_over
         };
@@ -65,7 +69,6 @@ impl Node {
     }
 
     /// Like [`Self::walk`], for a repetition that has matched so many times.
-    #[recursive::recursive]
     fn walk_again(
         &self,
         text: &str,

@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use super::parse::Piece;
 use super::program::Program;
 use crate::error::SqlResult;
+use crate::watchdog;
 
 /// The greediness of a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -133,7 +134,7 @@ impl Node {
         };
         let (mut node, mut wish) = (Self::piece(first)?, wish_of(first));
         if !others.is_empty() {
-            let others_node = Self::row(others)?;
+            let others_node = watchdog::deeper(|| Self::row(others))?;
             wish = others.iter().map(wish_of).fold(wish, Wish::and);
             let kind = Kind::Pair(Box::new(node), Box::new(others_node));
             node = Self::made(Program::row(rest)?, wish, kind)?;
@@ -201,7 +202,7 @@ impl Node {
                 };
                 if let Some(middle) = middle {
                     first.divide(text, (from, middle), groups);
-                    second.divide(text, (middle, to), groups);
+                    watchdog::deeper(|| second.divide(text, (middle, to), groups));
                 }
             }
             Kind::Either(branches) => {

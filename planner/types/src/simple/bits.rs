@@ -2,6 +2,7 @@
 
 use super::Simple;
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::watchdog;
 
 /// Bits that a type may be declared with, as in PostgreSQL.
 pub const BITS_MAX: u32 = 83_886_080;
@@ -13,6 +14,7 @@ pub fn digit(is_set: bool) -> u8 {
 
 /// The last bits of a number, its sign before them.
 pub fn of_number(number: i64, count: u32) -> Vec<u8> {
+    watchdog::reserve(count as usize);
     (0..count).rev().map(|at| digit(number >> at.min(63) & 1 == 1)).collect()
 }
 
@@ -26,7 +28,7 @@ pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
         Some(digits) => (digits, 4, "hexadecimal"),
         None => (text.strip_prefix(['b', 'B']).unwrap_or(text), 1, "binary"),
     };
-    let mut bits = Vec::with_capacity(digits.len());
+    let mut bits = watchdog::with_capacity(digits.len() * width as usize);
     for c in digits.chars() {
         let value = c.to_digit(1 << width).ok_or_else(|| {
             let message = format!("\"{c}\" is not a valid {base} digit");
@@ -43,7 +45,10 @@ pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
 /// `22026`, `22001`
 pub fn fit(mut bits: Vec<u8>, ty: Simple, explicit: bool) -> SqlResult<Vec<u8>> {
     match ty {
-        Simple::Bit(Some(n)) if explicit => bits.resize(n as usize, b'0'),
+        Simple::Bit(Some(n)) if explicit => {
+            watchdog::reserve(n as usize);
+            bits.resize(n as usize, b'0');
+        }
         Simple::VarBit(Some(n)) if explicit => bits.truncate(n as usize),
         Simple::Bit(Some(n)) if bits.len() != n as usize => {
             let message = format!("bit string length {} does not match type bit({n})", bits.len());
@@ -62,6 +67,7 @@ pub(super) fn receive(bytes: &[u8]) -> Option<Vec<u8>> {
     let (count, bytes) = bytes.split_first_chunk()?;
     let count = u32::from_be_bytes(*count) as usize;
     let bit = |at: usize| digit(bytes[at / 8] << (at % 8) & 0x80 != 0);
+    watchdog::reserve(bytes.len() * 8);
     (bytes.len() == count.div_ceil(8)).then(|| (0..count).map(bit).collect())
 }
 

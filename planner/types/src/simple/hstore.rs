@@ -4,6 +4,8 @@
 use super::Simple;
 use crate::error::{SqlError, SqlResult};
 use crate::text::no_zero;
+use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 /// The pairs of a value; `None` is NULL.
 pub type Pairs = Vec<(String, Option<String>)>;
@@ -14,7 +16,7 @@ pub fn pack(mut pairs: Pairs) -> Vec<u8> {
     pairs.dedup_by(|later, first| later.0 == first.0);
     let mut out = (pairs.len() as u32).to_be_bytes().to_vec();
     for text in pairs.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]) {
-        crate::watchdog::step();
+        watchdog::step();
         out.extend(text.map_or(u32::MAX, |text| text.len() as u32).to_be_bytes());
         out.extend(text.iter().flat_map(|text| text.bytes()));
     }
@@ -31,7 +33,7 @@ fn read(bytes: &[u8]) -> Option<Pairs> {
         let text = no_zero(std::str::from_utf8(text).ok()?).ok()?;
         Some(length.map(|_| text.to_owned()))
     };
-    let pairs = (0..u32::from_be_bytes(*count)).map(|_| Some((text()??, text()?)));
+    let pairs = (0..u32::from_be_bytes(*count)).reported().map(|_| Some((text()??, text()?)));
     pairs.collect::<Option<_>>().filter(|_| rest.is_empty())
 }
 
@@ -77,6 +79,7 @@ fn take_pair(rest: &mut &str) -> Option<(String, Option<String>)> {
 pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
     let (mut rest, mut pairs) = (no_zero(text)?.trim_ascii_start(), Pairs::new());
     while !rest.is_empty() {
+        watchdog::step();
         let at = text.len() - rest.len();
         let error =
             || SqlError::syntax(format!("syntax error in hstore, in the pair at position {at}"));
@@ -87,7 +90,7 @@ pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
 
 pub(super) fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
-    for (at, (key, value)) in unpack(bytes)?.iter().enumerate() {
+    for (at, (key, value)) in unpack(bytes)?.iter().reported().enumerate() {
         let (comma, value) = (if at > 0 { ", " } else { "" }, value.as_deref().map(quoted));
         out.extend(
             format!("{comma}{}=>{}", quoted(key), value.as_deref().unwrap_or("NULL")).bytes(),

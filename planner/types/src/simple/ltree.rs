@@ -5,6 +5,7 @@
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 const BETWEEN: &str = "\x01";
 /// The most labels of a path, and items of a pattern.
@@ -20,7 +21,7 @@ fn is_label(text: &str) -> bool {
 /// The labels of a stored path.
 pub fn labels(bytes: &[u8]) -> SqlResult<Vec<&str>> {
     let text = std::str::from_utf8(bytes).map_err(|_| super::damaged(super::Simple::Ltree))?;
-    Ok(text.split_terminator(BETWEEN).collect())
+    Ok(text.split_terminator(BETWEEN).reported().collect())
 }
 
 /// The stored form of labels.
@@ -33,7 +34,7 @@ pub fn pack(labels: &[&str]) -> SqlResult<Vec<u8>> {
 }
 
 pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
-    let labels = Vec::from_iter(text.split('.').filter(|_| !text.is_empty()));
+    let labels = Vec::from_iter(text.split('.').reported().filter(|_| !text.is_empty()));
     match labels.iter().position(|label| !is_label(label)) {
         Some(at) => Err(SqlError::syntax(format!("ltree syntax error in label {}", at + 1))),
         None => pack(&labels),
@@ -71,6 +72,7 @@ impl<'t> Word<'t> {
     }
 
     fn matches(&self, label: &str) -> bool {
+        watchdog::progress(self.text.len() * label.len());
         let folded =
             |text: &str| if self.ignores_case { text.to_lowercase() } else { text.to_owned() };
         let (wanted, label) = (folded(self.text), folded(label));
@@ -104,8 +106,10 @@ impl<'t> Item<'t> {
             }
         };
         let words = head.strip_prefix('!').unwrap_or(head).split('|').filter(|_| head != "*");
-        let (words, is_negated) =
-            (words.map(Word::parse).collect::<Option<_>>()?, head.starts_with(['!', '*']));
+        let (words, is_negated) = (
+            words.reported().map(Word::parse).collect::<Option<_>>()?,
+            head.starts_with(['!', '*']),
+        );
         (counts[0] <= counts[1]).then_some(Self { words, is_negated, counts })
     }
 }
@@ -115,7 +119,7 @@ fn items(pattern: &str) -> SqlResult<Vec<Item<'_>>> {
         let error = || SqlError::syntax(format!("lquery syntax error in item {}", at + 1));
         Item::parse(text).filter(|_| at < LEVELS_MAX).ok_or_else(error)
     };
-    pattern.split('.').enumerate().map(item).collect()
+    pattern.split('.').reported().enumerate().map(item).collect()
 }
 
 pub(super) fn parse_pattern(text: &str) -> SqlResult<Vec<u8>> {

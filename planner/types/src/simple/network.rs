@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::{Simple, damaged, wrong};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::watchdog::Reported as _;
 
 /// PostgreSQL's numbers of the families on the wire.
 const WIRE_V4: u8 = 2;
@@ -220,7 +221,7 @@ fn mac(text: &str) -> Option<Vec<u8>> {
         return None;
     }
     let parts: Vec<&str> = match separator {
-        Some(separator) => text.split(separator).collect(),
+        Some(separator) => text.split(separator).reported().collect(),
         None => vec![text],
     };
     let width = parts.first()?.len();

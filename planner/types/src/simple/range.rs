@@ -9,6 +9,8 @@ use crate::PgType;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
 use crate::numeric::out_of_range;
+use crate::watchdog;
+use crate::watchdog::Reported as _;
 
 /// What ranges are made of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,6 +72,7 @@ impl Cut {
         if value != Datum::Null {
             keyenc::encode(&value, of.ty(), &mut key)?;
         }
+        watchdog::progress(key.len());
         key.push(if behind { 0xFF } else { 0 });
         Ok(Self { value, behind, key })
     }
@@ -154,6 +157,7 @@ impl RangeSet {
         let (mut ranges, mut others, mut both) = (&self.0[..], &other.0[..], Vec::new());
         while let ([a, ..], [b, ..]) = (ranges, others) {
             let (lower, upper) = (if a.0 >= b.0 { a } else { b }, if a.1 <= b.1 { a } else { b });
+            watchdog::progress(lower.0.key.len() + upper.1.key.len());
             both.push((lower.0.clone(), upper.1.clone()));
             if a.1 <= b.1 { ranges = &ranges[1..] } else { others = &others[1..] }
         }
@@ -243,6 +247,7 @@ fn take_all(mut rest: &str, multi: bool) -> Option<Vec<Written>> {
     let mut all = vec![take_range(&mut rest)?];
     while multi && let Some(more) = rest.strip_prefix(',') {
         rest = more;
+        watchdog::step();
         all.push(take_range(&mut rest)?);
     }
     rest.is_empty().then_some(all)
@@ -270,7 +275,7 @@ pub fn inclusive((lower, upper): &Span) -> [bool; 2] {
 pub(super) fn write(of: Subtype, multi: bool, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     let spans = RangeSet::from_bytes(of, bytes)?.0;
     out.extend(multi.then_some(b'{'));
-    for (i, span) in spans.iter().enumerate() {
+    for (i, span) in spans.iter().reported().enumerate() {
         out.extend((i > 0).then_some(b','));
         out.push(if inclusive(span)[0] { b'[' } else { b'(' });
         parts::write(&span.0.value, of.ty(), "()[]", out)?;

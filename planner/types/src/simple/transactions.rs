@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::{Functions, Io, Kind, Order, Record, Simple, damaged, plain, wrong};
 use crate::error::SqlResult;
+use crate::watchdog::Reported as _;
 
 pub(super) const XID8: Record = Record {
     ty: Simple::Xid8,
@@ -85,8 +86,8 @@ impl Snapshot {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let [xmin, xmax, open] = Vec::from_iter(text.split(':'))[..] else { return None };
-        let open = open.split_terminator(',').map(|id| id.trim_start().parse().ok());
+        let [xmin, xmax, open] = Vec::from_iter(text.splitn(4, ':'))[..] else { return None };
+        let open = open.split_terminator(',').reported().map(|id| id.trim_start().parse().ok());
         Self::checked(
             xmin.trim_start().parse().ok()?,
             xmax.parse().ok()?,
@@ -121,8 +122,9 @@ impl Snapshot {
 
 impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let open = Vec::from_iter(self.open.iter().map(u64::to_string));
-        write!(f, "{}:{}:{}", self.xmin, self.xmax, open.join(","))
+        write!(f, "{}:{}:", self.xmin, self.xmax)?;
+        let mut open = self.open.iter().reported().enumerate();
+        open.try_for_each(|(place, id)| write!(f, "{}{id}", if place > 0 { "," } else { "" }))
     }
 }
 

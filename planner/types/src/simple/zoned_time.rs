@@ -2,8 +2,10 @@
 
 use super::{Simple, damaged, wrong};
 use crate::clock_time::{parse_time, write_time};
+use crate::datetime::PARSING_FACTOR;
 use crate::datetime::{DAY, SECOND};
 use crate::error::{SqlResult, SqlState};
+use crate::watchdog;
 use crate::zone;
 
 /// A time of day, and how many seconds west of UTC it is meant.
@@ -47,6 +49,7 @@ fn split_zone(text: &str) -> Option<(&str, i32)> {
 }
 
 pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
+    watchdog::reserve(text.len() * PARSING_FACTOR);
     let trimmed = text.trim();
     let (time, west) = match split_zone(trimmed) {
         Some(found) => found,
@@ -83,7 +86,7 @@ pub(super) fn receive(bytes: &[u8]) -> Option<Vec<u8>> {
     let (micros, west) = bytes.split_first_chunk::<8>()?;
     let micros = i64::from_be_bytes(*micros);
     let west = i32::from_be_bytes(west.try_into().ok()?);
-    ((0..=DAY).contains(&micros) && west.abs() < 16 * 3600).then(|| bytes_of(micros, west))
+    ((0..=DAY).contains(&micros) && west.unsigned_abs() < 16 * 3600).then(|| bytes_of(micros, west))
 }
 
 pub(super) fn send(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {

@@ -1,5 +1,8 @@
 //! Templates of dates and times, such as `YYYY-MM-DD`, and the reading of a text by one.
 
+use crate::watchdog;
+use crate::watchdog::Reported as _;
+
 mod fields;
 mod read;
 
@@ -60,6 +63,7 @@ pub fn quoted(text: &str) -> (Vec<char>, &str) {
     let mut inside = Vec::new();
     let mut chars = text.chars();
     while let Some(next) = chars.next().filter(|next| *next != '"') {
+        watchdog::step();
         inside.push(if next == '\\' { chars.next().unwrap_or(next) } else { next });
     }
     (inside, chars.as_str())
@@ -70,6 +74,7 @@ pub fn pieces(template: &str) -> Vec<Piece<'_>> {
     let mut all = Vec::new();
     let mut rest = template;
     while !rest.is_empty() {
+        watchdog::step();
         let mut prefix = |words: [&str; 2]| {
             words.iter().any(|word| rest.starts_with(word) && take(&mut rest, word).is_some())
         };
@@ -85,7 +90,7 @@ pub fn pieces(template: &str) -> Vec<Piece<'_>> {
             all.push(Piece::Field(Field { name, typed, is_padded, ordinal }));
         } else if let Some(opened) = rest.strip_prefix('"') {
             let (inside, after) = quoted(opened);
-            all.extend(inside.into_iter().map(Piece::Quoted));
+            all.extend(inside.into_iter().reported().map(Piece::Quoted));
             rest = after;
         } else {
             let mut chars = if rest.starts_with("\\\"") { &rest[1..] } else { rest }.chars();

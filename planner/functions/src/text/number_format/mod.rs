@@ -5,6 +5,8 @@ mod write;
 
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::template::quoted;
+use quorate_types::watchdog;
+use quorate_types::watchdog::Reported as _;
 pub use read::to_number;
 pub use write::to_char;
 
@@ -52,6 +54,7 @@ impl Template {
         let mut template = Self::default();
         let mut rest = text;
         while let Some(first) = rest.chars().next() {
+            watchdog::step();
             let is_small = first.is_ascii_lowercase();
             let is_next = |name: &&str| match is_small {
                 true => rest.starts_with(&name.to_ascii_lowercase()),
@@ -63,7 +66,7 @@ impl Template {
                 rest = &rest[name.len()..];
             } else if first == '"' {
                 let (inside, after) = quoted(&rest[1..]);
-                template.pieces.extend(inside.into_iter().map(Piece::Text));
+                template.pieces.extend(inside.into_iter().reported().map(Piece::Text));
                 rest = after;
             } else {
                 let mut chars = if rest.starts_with("\\\"") { &rest[1..] } else { rest }.chars();

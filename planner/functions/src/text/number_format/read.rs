@@ -3,6 +3,7 @@
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::Numeric;
+use quorate_types::watchdog::Reported as _;
 
 use super::{Piece, Template};
 use crate::call::Call;
@@ -26,7 +27,7 @@ pub fn to_number(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> 
     } else if string(&v[1])?.is_empty() {
         return Ok(Datum::Null);
     }
-    let text = string(&v[0])?.chars().collect();
+    let text = string(&v[0])?.chars().reported().collect();
     let digits = String::new();
     let mut reader =
         Reader { template: &template, text, at: 0, sign: None, digits, decimals: None };
