@@ -189,7 +189,8 @@ fn of_call(name: &str, is_stable: bool, args: &[Expr], result: PgType) -> Settin
     if has_zone && !ignores_zone || name.ends_with("_tz") {
         all.insert(Setting::TimeZone);
     }
-    if ["tsvector", "tsquery", "pg_ts_", "ts_headline"].iter().any(|part| name.contains(part)) {
+    let of_search = ["tsvector", "tsquery", "pg_ts_", "ts_headline", "ts_config"];
+    if of_search.iter().any(|part| name.contains(part)) {
         all.insert(Setting::TextSearchConfig);
     }
     if name.contains("similar") || name == "show_limit" {

@@ -114,6 +114,7 @@ impl MemDb {
             txn_time_us: now,
             statement_time_us: now,
             node_started_us: now,
+            style: self.settings.style,
             statistics: Some(Arc::clone(self.planner.statistics())),
             routines: Some(self.planner.routines(&self.settings, None)),
             ..SessionValues::new(context)

@@ -14,6 +14,7 @@ mod lazy;
 mod names;
 mod operators;
 mod parse;
+mod settings;
 mod signatures;
 mod slt;
 mod spelling;

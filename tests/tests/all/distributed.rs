@@ -84,7 +84,10 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
     let cluster = Cluster::steady().await;
     let client = open(&cluster).await;
     text(&client, "SET TIME ZONE 'Asia/Tokyo'; SET DateStyle = German").await;
+    text(&client, "SET default_text_search_config = simple").await;
     for (query, expected) in [
+        ("SELECT count(*) FROM fact WHERE note || ' the' @@ 'the'::text", "gather"),
+        ("SELECT count(*) FROM fact WHERE date_trunc('day', at) = '2024-01-02 00:00+09'", "gather"),
         ("SELECT count(*), sum(price), min(note), avg(id * price) FROM fact", "gather"),
         ("SELECT mood, at::date::text, max(tags::text) FROM fact GROUP BY 1, 2 ORDER BY 1, 2", ""),
         (

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::arrow::datatypes::Schema;
 use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CaseExpr, CastExpr, Column, IsNullExpr, LikeExpr, Literal, NotExpr, in_list, lit,
 };
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use quorate_bind::settings::read_by;
 use quorate_bind::tree::{Col, Expr, Kind};
 use quorate_functions::call::Arg;
 use quorate_functions::names::operator_symbol;
@@ -17,7 +18,7 @@ use quorate_functions::resolve;
 use quorate_rows::eval::cast;
 use quorate_types::{FormatSettings, PgType, style};
 
-use super::codec::FUNCTIONS;
+use super::functions;
 use crate::constants::{can_fail, is_detached, operator};
 use crate::values::{common_type, is_ordinary, scalar};
 
@@ -50,8 +51,10 @@ pub(super) fn travelling(
     let (mut filter, mut rest) = (None::<Physical>, Vec::new());
     for (place, condition) in conditions.iter().enumerate() {
         // A condition that can fail must see only the rows that those before it have kept.
-        let may_travel =
-            place < 32 && is_detached(condition) && (rest.is_empty() || !can_fail(condition));
+        let may_travel = place < 32
+            && is_detached(condition)
+            && has_default_settings(condition)
+            && (rest.is_empty() || !can_fail(condition));
         let encoded = may_travel
             .then(|| Encoder { columns, schema }.value(condition, PgType::Bool, 0))
             .flatten();
@@ -68,6 +71,15 @@ pub(super) fn travelling(
         filter = both.or(filter);
     }
     (filter.unwrap_or_else(|| lit(true)), rest)
+}
+
+/// Whether the session has the default value of each setting that a condition reads.
+fn has_default_settings(condition: &Expr) -> bool {
+    let (session, defaults) = (style::current(), FormatSettings::default());
+    session == defaults
+        || read_by(condition)
+            .iter()
+            .all(|setting| setting.shown(&session) == setting.shown(&defaults))
 }
 
 /// Whether a node can tell a type from its Arrow type, which is all that travels of a value's.
@@ -176,7 +188,7 @@ impl Encoder<'_> {
         let ty = resolve::function(KEY, &[Arg { ty: side.ty.plain(), literal: None }]).ok()?.ret;
         let value =
             self.value(&side, side.ty, depth + 1).filter(|_| depth < 16 && is_portable(side.ty))?;
-        named(KEY, vec![value], ty)
+        functions::call(KEY, vec![value], ty.arrow())
     }
 
     /// A node finds the function by its name and the types of its arguments, and has no session.
@@ -190,13 +202,10 @@ impl Encoder<'_> {
         .ok()?;
         let is_common = (NAMES.contains(&name) || !operator_symbol(name).is_empty())
             && std::ptr::eq(REGISTRY.find(name, &types)?, function);
-        let ignores_style = style::current() == FormatSettings::default()
-            || types.iter().all(|ty| ty.is_number() || ty.is_string());
         let is_typed =
             resolved.args.iter().zip(&types).all(|(wanted, ty)| wanted.arrow() == ty.arrow())
                 && resolved.ret.arrow() == expr.ty.arrow();
         if !(is_common
-            && ignores_style
             && is_typed
             && types.iter().copied().chain([expr.ty]).all(is_portable)
             && depth < 16)
@@ -208,12 +217,6 @@ impl Encoder<'_> {
             .iter()
             .map(|arg| self.value(arg, arg.ty, depth + 1))
             .collect::<Option<_>>()?;
-        named(name, args, expr.ty)
+        functions::call(name, args, expr.ty.arrow())
     }
-}
-
-fn named(name: &str, args: Vec<Physical>, ty: PgType) -> Option<Physical> {
-    let (udf, field) =
-        (Arc::clone(FUNCTIONS.scalar_functions().get(name)?), Field::new(name, ty.arrow(), true));
-    Some(Arc::new(ScalarFunctionExpr::new(name, udf, args, field.into(), Arc::default())))
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quorate_bind::tree::{Col, Expr, Function, Kind};
 use quorate_functions::registry::REGISTRY;
 use quorate_rows::eval::apply;
@@ -17,6 +18,7 @@ use quorate_types::keyenc::owned;
 use quorate_types::{FormatSettings, PgType, style, watchdog};
 
 use super::membership;
+use crate::context::CONFIG;
 use crate::error::{OrDf as _, OrSql as _, to_datafusion};
 use crate::{kernels, values};
 
@@ -27,10 +29,22 @@ struct Named {
     signature: Signature,
 }
 
-/// A function for each name of the registry.
-pub(super) fn all() -> impl Iterator<Item = Arc<ScalarUDF>> {
-    let named = |name| Named { name, signature: Signature::variadic_any(Volatility::Immutable) };
-    REGISTRY.names().map(move |name| Arc::new(ScalarUDF::new_from_impl(named(name))))
+/// A call of a function of the registry; `None` if it has no such name.
+pub(super) fn call(
+    name: &str,
+    args: Vec<Arc<dyn PhysicalExpr>>,
+    result: DataType,
+) -> Option<Arc<dyn PhysicalExpr>> {
+    let signature = Signature::variadic_any(Volatility::Immutable);
+    let function = ScalarUDF::new_from_impl(Named { name: REGISTRY.known(name)?, signature });
+    let field = Field::new(name, result, true).into();
+    Some(Arc::new(ScalarFunctionExpr::new(
+        name,
+        function.into(),
+        args,
+        field,
+        CONFIG.options().clone(),
+    )))
 }
 
 impl ScalarUDFImpl for Named {

@@ -2,9 +2,9 @@
 //! aggregates), as bytes that a gateway sends with a scan and a node runs over its rows.
 //!
 //! A program is the layout of the rows, a filter over the columns decoded, the columns to put out
-//! and a limit. The filter is DataFusion's physical expression in its own protobuf form, with
-//! parameters replaced by their values; functions travel by name and must be ones every node has.
-//! The output is an Arrow IPC stream.
+//! and a limit. The filter has the messages of `wire`, with parameters replaced by their values.
+//! Functions travel by name, must be ones every node has, and run with the default settings. The
+//! output is an Arrow IPC stream.
 //!
 //! A node of an older release ignores aggregates, a sample, the keys of a join or a choice of the
 //! nearest rows, and puts out the rows. So the output is tagged with its kind, and the gateway does
@@ -22,6 +22,7 @@ pub mod narrowing;
 mod nearest;
 mod reader;
 mod summary;
+mod wire;
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher as _};

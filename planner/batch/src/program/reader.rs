@@ -6,13 +6,14 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::ipc::reader::StreamReader;
+use datafusion::physical_expr::expressions::lit;
 use quorate_bind::tree::{Col, Expr, Table};
 use quorate_catalog::kv::{ScanPage, ScanProgram};
 use quorate_catalog::row::RowLayout;
 use quorate_functions::vectors::Metric;
 use quorate_rows::plan::nearest::Distance;
 use quorate_rows::{Pushed, RowBuffer};
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::owned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -68,15 +69,12 @@ impl Reader {
         let layout = RowLayout::new(&table.def, &ids)?;
         let (table_columns, schema) =
             (Vec::from_iter(table.columns.iter().map(|(_, col)| *col)), layout.schema());
-        let (filter, mut rest) = filter::travelling(conditions, &table_columns, &schema);
-        let mut filter = codec::encode(&filter)?;
+        let (filter, rest) = filter::travelling(conditions, &table_columns, &schema);
         // JSON takes up to four characters for a byte.
-        if filter.len() > PROGRAM_BYTES_MAX / 8 {
-            (filter, rest) = (
-                codec::encode(&filter::travelling(&[], &table_columns, &schema).0)?,
-                conditions.to_vec(),
-            );
-        }
+        let encoded = codec::encode(&filter).filter(|bytes| bytes.len() <= PROGRAM_BYTES_MAX / 8);
+        let rest = if encoded.is_some() { rest } else { conditions.to_vec() };
+        let filter = encoded.or_else(|| codec::encode(&lit(true)));
+        let filter = filter.ok_or_else(|| SqlError::internal("a constant cannot be encoded"))?;
         let columns = if rest.is_empty() { wanted.to_vec() } else { table.columns.clone() };
         let projection: Vec<usize> = columns
             .iter()

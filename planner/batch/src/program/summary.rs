@@ -1,12 +1,13 @@
 //! Partial aggregates: the states that the aggregates of a query have after one page of rows. They
 //! are computed by the accumulators of the query itself, and merged at the gateway.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::datasource::memory::MemorySourceConfig;
+use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::expressions::{Column, lit};
@@ -20,10 +21,13 @@ use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 use serde::{Deserialize, Serialize};
 
-use super::codec::FUNCTIONS;
 use crate::aggregates::{Call, Input};
 use crate::at_once::run_to_end;
+use crate::context::CONFIG;
 use crate::error::OrSql as _;
+
+static TASK: LazyLock<Arc<TaskContext>> =
+    LazyLock::new(|| Arc::new(TaskContext::default().with_session_config(CONFIG.clone())));
 
 /// What is aggregated, as it travels. Columns are places among those that a scan puts out.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -94,8 +98,7 @@ impl Summary {
         )
         .or_sql()?;
         let states: Vec<_> =
-            run_to_end(plan.execute(0, Arc::clone(&FUNCTIONS)).or_sql()?.try_collect())?
-                .or_sql()?;
+            run_to_end(plan.execute(0, Arc::clone(&TASK)).or_sql()?.try_collect())?.or_sql()?;
         Ok(concat_batches(&self.schema, &states)?)
     }
 }

@@ -64,7 +64,7 @@ const QUERY_HEADER: &str = "quorate-query";
 /// The second attempt reads after the clock readings of all nodes, so nothing is uncertain.
 const ATTEMPTS: usize = 2;
 
-/// This program's release and processor. It is set if the process serves tasks.
+/// This program's release, DataFusion version and processor, if the process serves tasks.
 static RELEASE: OnceLock<String> = OnceLock::new();
 
 type Rows = BoxStream<'static, SqlResult<RecordBatch>>;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::task::{self, Poll, ready};
 
 use bytes::Bytes;
+use datafusion::DATAFUSION_VERSION;
 use datafusion_distributed::{Worker, WorkerQueryContext};
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
@@ -87,7 +88,7 @@ impl Hosts {
 
 /// The service of a node. `release` names the program: tasks of any other are refused.
 pub fn service(release: &str, open: Box<OpenSnapshot>) -> Routes {
-    RELEASE.get_or_init(|| format!("{release} {}", std::env::consts::ARCH));
+    RELEASE.get_or_init(|| format!("{release} {DATAFUSION_VERSION} {}", std::env::consts::ARCH));
     let hosts = Arc::new(Hosts { open, known: Mutex::default() });
     let known = Arc::clone(&hosts);
     let session = move |WorkerQueryContext { builder, headers }| {
