@@ -112,6 +112,7 @@ features! {
     BuiltInRights = 35, "privileges on built-in functions and languages";
     DatabaseLocks = 35, "advisory locks of one database";
     ListedDefinitions = 36, "rows for publications, event triggers, text search and extensions";
+    Meanings = 37, "the format whose functions have computed an index or a column";
 }
 
 /// The format of the first release.

@@ -230,12 +230,9 @@ INSERT INTO positions VALUES (1, '1/A', NULL)
 -- format 27: CatalogTypes
 CREATE VIEW hashed AS SELECT hashtext('a')
 
--- format 27: CatalogTypes
-CREATE EXTENSION pgcrypto SCHEMA shop
-
 -- format 28: Locales
-CREATE DATABASE ordered LOCALE 'en_US.UTF-8'
 CREATE VIEW ordered AS SELECT t COLLATE "en_US" FROM plain
+CREATE DATABASE ordered LOCALE 'en_US.UTF-8'
 
 -- format 28: TextSearch
 CREATE TEXT SEARCH CONFIGURATION without_accents (COPY = french)
@@ -258,6 +255,7 @@ CREATE FUNCTION noticed() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN END
 CREATE EVENT TRIGGER noticed ON sql_drop EXECUTE FUNCTION noticed()
 
 -- format 28: NewerSql
+CREATE VIEW named AS SELECT json_value(body, '$.name') FROM documents
 CREATE TABLE lap (id int PRIMARY KEY, took interval minute to second)
 
 -- format 29: Replication
@@ -283,7 +281,11 @@ CREATE TABLE halves (id int PRIMARY KEY, e halfvec(2))
 REVOKE EXECUTE ON FUNCTION pg_sleep_for(interval) FROM PUBLIC
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks ListedDefinitions
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks ListedDefinitions Meanings
+CREATE EXTENSION pgcrypto SCHEMA shop
+CREATE TABLE lease (span interval day to second, ends text)
+CREATE INDEX ON lease (to_date(ends, 'YYYY'))
+CREATE VIEW rights AS SELECT relname, relacl FROM pg_class WHERE relname = 'lease'
 CREATE INDEX ON plain USING brin (d)
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$

@@ -344,7 +344,21 @@ impl Privileges {
     ) -> Result<BoundDdl, SqlError> {
         let catalog = &self.catalog;
         let mut op = op.clone();
+        // An earlier release accepted what is refused here, and its objects must load from a dump.
+        let mut warnings = Vec::new();
+        let mut unless_dumped = |checked: Result<(), SqlError>| match checked {
+            Err(error)
+                if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
+                    && !settings.cached().checks_bodies =>
+            {
+                let message = format!("{}, and is ignored", error.message);
+                warnings.push(SqlError::new(SqlState::WARNING, message));
+                Ok(())
+            }
+            other => other,
+        };
         match &mut op {
+            DdlOp::Collation(collation) => unless_dumped(collation.check_options(catalog))?,
             DdlOp::Role(RoleOp::SetForAll { setting: Some(name), value: Some(value) }) => {
                 match name == HBA {
                     true => drop(Rules::parse(value)?),
@@ -379,7 +393,8 @@ impl Privileges {
                             joined(name, values)?
                         };
                         self.check_setting(name, &value)?;
-                        settings.clone().set(name, Some(&value), true, true)?;
+                        let set = settings.clone().set(name, Some(&value), true, true);
+                        unless_dumped(set.map(drop))?;
                         *property = Property::Setting(std::mem::take(name), value);
                     }
                 }
@@ -402,7 +417,8 @@ impl Privileges {
         {
             *owner = None;
         }
-        let bound = BoundDdl::with_origin(op, origin, catalog, self.role);
+        let mut bound = BoundDdl::with_origin(op, origin, catalog, self.role);
+        bound.warnings = warnings;
         bound.check(catalog).map(|()| bound)
     }
 }

@@ -11,6 +11,7 @@
 //! * [`expressions`]: the SQL texts that definitions contain.
 //! * [`references`]: what each definition needs of others.
 //! * [`features`]: what a change or a value needs of the cluster's format.
+//! * [`meanings`]: the functions whose results differ between releases.
 //! * [`row`]: rows as keys and values; [`sharding`]: their buckets; [`kv`]: transactions.
 
 pub mod built_in;
@@ -23,6 +24,7 @@ mod ids;
 pub mod indexes;
 pub mod kv;
 pub mod listed;
+pub mod meanings;
 pub mod names;
 pub mod partitions;
 pub mod policies;

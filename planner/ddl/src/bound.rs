@@ -5,8 +5,9 @@ use quorate_catalog::roles::On;
 use quorate_catalog::store::impact::schema_changed;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_proto::Timestamp;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 
+use crate::extensions::members::check_new_names;
 use crate::rights::{Needs, Origin, Requirement};
 use crate::statement::DdlOp;
 use crate::subjects::Subjects;
@@ -18,6 +19,8 @@ pub struct BoundDdl {
     pub op: DdlOp,
     /// The role that runs it.
     pub role: ObjectId,
+    /// What the statement says without an effect.
+    pub warnings: Vec<SqlError>,
     origin: Origin,
     subjects: Subjects,
     requirements: Vec<Requirement>,
@@ -45,6 +48,7 @@ impl BoundDdl {
         Self {
             op,
             role,
+            warnings: Vec::new(),
             origin,
             subjects,
             requirements,
@@ -90,6 +94,15 @@ impl BoundDdl {
         ids: &mut dyn FnMut() -> u64,
         now: Timestamp,
     ) -> SqlResult<CatalogChange> {
-        self.op.apply_to(catalog, &self.subjects.still_in(catalog)?, system, ids, now)
+        let subjects = self.subjects.still_in(catalog)?;
+        let mut change = self.op.apply_to(catalog, &subjects, system, ids, now)?;
+        // A superuser loads the dump of a database that had such a name before the extension did.
+        if matches!(self.op, DdlOp::Routine(_) | DdlOp::Type(_))
+            && !catalog.access().is_superuser(self.role)
+        {
+            check_new_names(catalog, &change, true)?;
+        }
+        change.notices.extend(self.warnings.iter().cloned());
+        Ok(change)
     }
 }

@@ -51,6 +51,7 @@ pub mod types;
 pub mod views;
 
 pub use bound::BoundDdl;
+pub use conversion::earlier_changes;
 pub use rights::Origin;
 pub use statement::{DdlOp, Parsed};
 pub use steps::Step;

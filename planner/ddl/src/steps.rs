@@ -47,6 +47,8 @@ pub enum Step {
     Thaw(ObjectId),
     /// Gives the definitions of earlier releases in a database their stored form.
     Convert(DatabaseName),
+    /// Finds the stored values in a database that an earlier release has computed differently.
+    ReviewMeanings(DatabaseName),
     /// The upgrade to format 24: default privileges go from roles to databases.
     MoveDefaults,
     /// The upgrade to format 36: listed objects get rows of their own, with these ids.
@@ -60,7 +62,10 @@ pub enum Step {
 impl Step {
     /// The database whose catalog the step is applied to; `None` for the whole catalog.
     pub fn database(&self) -> Option<&DatabaseName> {
-        if let Self::Convert(database) = self { Some(database) } else { None }
+        match self {
+            Self::Convert(database) | Self::ReviewMeanings(database) => Some(database),
+            _ => None,
+        }
     }
 
     /// Computes the whole effect of the step. `now` is a reading of the clock.
@@ -117,6 +122,7 @@ impl Step {
                 places::forget(catalog, cleared, &mut change);
                 Ok(())
             }
+            Self::ReviewMeanings(_) => conversion::meanings::review(catalog, &mut change),
             Self::Convert(_) => Ok(()),
         }?;
         match self {

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use quorate_functions::call::{Arg, Resolved};
 use quorate_functions::names::{ROWS_OF, operator_symbol};
-use quorate_functions::registry::{Code, Function, Signature};
-use quorate_functions::{REGISTRY, aggregates, resolve};
+use quorate_functions::registry::{Code, Function, Signature, Volatility};
+use quorate_functions::{REGISTRY, aggregates, cast, resolve};
 use quorate_types::collation::{Collated, Collation};
 use quorate_types::enums::EnumDef;
 use quorate_types::names::QualifiedName;
@@ -46,6 +46,16 @@ impl Form {
     /// Whether only the executor can compute the call.
     pub fn needs_session(&self) -> bool {
         matches!(self.function().code, Code::Session)
+    }
+
+    /// Whether each call may have another result.
+    pub fn is_volatile(&self) -> bool {
+        self.function().volatility == Volatility::Volatile
+    }
+
+    /// Whether a rule chooses the function's types, so that it has many forms.
+    pub fn follows_a_rule(&self) -> bool {
+        !matches!(self.function().signature, Signature::Fixed(_))
     }
 
     /// The call as SQL; `None` if only a construct of the grammar leads to it.
@@ -109,6 +119,17 @@ pub fn forms() -> Vec<Form> {
         forms.extend(accepted(name, &lists, |args| resolve::function(name, args).ok()));
     }
     forms.into_iter().collect()
+}
+
+/// The names of the functions and aggregates.
+pub fn names() -> BTreeSet<&'static str> {
+    let functions = REGISTRY.all().map(|function| function.name.trim_start_matches(ROWS_OF));
+    functions.chain(aggregates::names()).collect()
+}
+
+/// Whether there is a cast between two types.
+pub fn can_cast(from: PgType, to: PgType) -> bool {
+    cast::allowed(from, to).is_some()
 }
 
 /// The forms of the built-in aggregates.

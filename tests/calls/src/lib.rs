@@ -6,5 +6,5 @@
 mod forms;
 mod values;
 
-pub use forms::{Form, aggregates, forms, types};
-pub use values::{ORDINARY, Values};
+pub use forms::{Form, aggregates, can_cast, forms, names, types};
+pub use values::{ORDINARY, Values, name_of};

@@ -18,7 +18,7 @@ pub static ORDINARY: LazyLock<Values> =
 pub struct Values(BTreeMap<&'static str, Vec<&'static str>>);
 
 /// The key of a type.
-pub(crate) fn name_of(ty: PgType) -> String {
+pub fn name_of(ty: PgType) -> String {
     match ty {
         PgType::Simple(Simple::Collated(_)) => String::from("collated"),
         PgType::Simple(Simple::Row(_)) => String::from("pair"),

@@ -60,7 +60,7 @@ fn formats() -> impl Iterator<Item = PathBuf> {
     formats.map(|format| format.expect("it can be read").path())
 }
 
-fn unpacked(archive: &Path) -> tempfile::TempDir {
+pub fn unpacked(archive: &Path) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let unpacked =
         Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(folder.path()).status();

@@ -221,13 +221,23 @@ impl Restores {
     }
 }
 
-/// Leaves an earlier release's indexes over expressions to the upgrade. Under settings other than
-/// its writers', one may fail or give duplicates, which must not fail the restore.
+/// Leaves an earlier release's indexes over expressions to the upgrade. Under other settings or
+/// meanings than its writers', one may fail or give duplicates, which must not fail the restore.
 fn postpone_expression_indexes(tables: &mut [TableDef]) {
-    for TableDef { indexes, computed, .. } in tables.iter_mut().filter(|table| !table.resolved) {
+    use quorate_planner::catalog::meanings::{CURRENT, changed_word};
+    use quorate_planner::catalog::routines::lookup::without_marks;
+    for TableDef { indexes, computed, resolved, .. } in tables {
+        let may_differ = computed.iter().filter(|part| {
+            let sql = part.generated.as_deref().unwrap_or_default();
+            let calls_routine = || without_marks(sql) != sql;
+            !*resolved
+                || changed_word(part.computed_in, sql).is_some()
+                || part.computed_in < CURRENT && calls_routine()
+        });
+        let ids = Vec::from_iter(may_differ.map(|part| part.id));
         for index in indexes.iter_mut().filter(|index| index.has_entries()) {
             let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
-            index.stale |= parts.any(|id| computed.iter().any(|part| part.id == id));
+            index.stale |= parts.any(|id| ids.contains(&id));
         }
     }
 }

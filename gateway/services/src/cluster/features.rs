@@ -50,6 +50,11 @@ impl Cluster {
         self.format.load(Ordering::Relaxed) >= NEWEST_FORMAT
     }
 
+    /// The newest format that this gateway has seen the cluster have.
+    pub fn known_format(&self) -> u32 {
+        self.format.load(Ordering::Relaxed)
+    }
+
     /// Whether this gateway has learnt that the cluster's format has a feature.
     pub fn is_known_to_have(&self, feature: Feature) -> bool {
         feature.is_in(self.format.load(Ordering::Relaxed))

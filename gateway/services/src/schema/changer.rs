@@ -371,13 +371,17 @@ impl SchemaChanger {
             }
             _ => self.cluster.is_known_to_have(Feature::ListedDefinitions),
         };
-        let (change, inputs) = loop {
+        self.cluster.has(quorate_planner::catalog::meanings::NEWEST).await?;
+        let format = self.cluster.known_format();
+        let (mut change, mut inputs) = loop {
             let first_id = match count {
                 0 => FIRST_UNUSED_ID,
                 _ => self.cluster.allocate_storage_ids(count).await?,
             };
+            let now = self.kv.clock().now();
+            let is_lowered = false;
             let inputs =
-                Inputs { first_id, now: self.kv.clock().now(), keeps_placements, has_listed_rows };
+                Inputs { first_id, now, keeps_placements, has_listed_rows, format, is_lowered };
             let (change, used) = operation.apply(catalog, inputs)?;
             if used <= count || change.writes.is_empty() {
                 break (change, inputs);
@@ -389,7 +393,23 @@ impl SchemaChanger {
         if !self.cluster.has_every_feature()
             && let Some(feature) = change.needs(catalog)?
         {
-            self.cluster.require(feature).await?;
+            let refusal = match self.cluster.require(feature).await {
+                Err(error) if error.sqlstate == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
+                    Some(error)
+                }
+                other => other.map(|()| None)?,
+            };
+            // The format may have risen meanwhile.
+            inputs.format = self.cluster.known_format();
+            inputs.is_lowered = refusal.is_some();
+            if inputs.is_lowered || inputs.format != format {
+                (change, _) = operation.apply(catalog, inputs)?;
+            }
+            if let Some(refusal) = refusal
+                && change.needs(catalog)?.is_some_and(|feature| !feature.is_in(inputs.format))
+            {
+                return Err(refusal);
+            }
         }
         Ok((change, inputs))
     }

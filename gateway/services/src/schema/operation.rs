@@ -36,6 +36,10 @@ pub(super) struct Inputs {
     pub keeps_placements: bool,
     /// Whether a new listed object gets a row of its own.
     pub has_listed_rows: bool,
+    /// The cluster's format.
+    pub format: u32,
+    /// Whether the change leaves out what the releases of that format ignored.
+    pub is_lowered: bool,
 }
 
 impl Operation {
@@ -98,6 +102,10 @@ impl Operation {
         }
         as_entries(catalog, inputs.has_listed_rows, &mut change.writes)?;
         change.writes = kept_in(catalog.home(), change.writes)?;
+        if inputs.is_lowered {
+            change.lower(inputs.format)?;
+        }
+        change.record_format(inputs.format)?;
         Ok((change, used))
     }
 }

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::{FIRST, On, Rights};
-use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId, meanings};
 use quorate_planner::ddl::indexes::{IndexOp, reindex};
-use quorate_planner::ddl::{DdlOp, Step};
+use quorate_planner::ddl::{DdlOp, Step, earlier_changes};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::{Feature, OLDEST_FORMAT};
 
@@ -29,6 +29,8 @@ pub struct Upgrade {
     is_awaited: AtomicBool,
     /// The grants on views are from before views were updatable, and have not been logged yet.
     has_older_grants: AtomicBool,
+    /// An earlier upgrade may have changed what routines call, which has not been logged yet.
+    has_older_routines: AtomicBool,
 }
 
 /// A table to repair. One that cannot be counts as a failure of its primary index.
@@ -54,11 +56,28 @@ fn has_entries(catalog: &CatalogSnapshot) -> bool {
     catalog.databases_with_entries().next().is_some()
 }
 
+/// Whether values are stored that an earlier release may have computed differently.
+fn has_older_meanings(catalog: &CatalogSnapshot) -> bool {
+    catalog.linked(Link::OlderMeanings).next().is_some()
+}
+
+fn databases(whole: &CatalogSnapshot) -> Vec<DatabaseName> {
+    let others = whole.databases().map(|name| Some(Arc::from(name)));
+    std::iter::once(None).chain(others).collect()
+}
+
+fn log(home: &DatabaseName, warnings: &[SqlError]) {
+    for warning in warnings {
+        let message = &warning.message;
+        let detail = &warning.detail;
+        tracing::warn!(database = home.as_deref(), detail, "{message}");
+    }
+}
+
 /// Logs each grant that permits writes to a view, which releases before 0.1.0 refused.
 fn log_widened_grants(whole: &Arc<CatalogSnapshot>) {
     let writes = [Rights::INSERT, Rights::UPDATE, Rights::DELETE];
-    let others = whole.databases().map(|name| Some(Arc::from(name)));
-    for home in std::iter::once(None).chain(others).collect::<Vec<DatabaseName>>() {
+    for home in databases(whole) {
         let catalog = whole.of(&home);
         for view in catalog.views() {
             let Some(def) = catalog.access().of(On::Object(view.id)) else { continue };
@@ -84,6 +103,8 @@ impl SchemaChanger {
     pub fn note_format_at_start(&self, format: u32) {
         let is_older = format != OLDEST_FORMAT && !Feature::WritableViews.is_in(format);
         self.upgrade.has_older_grants.store(is_older, Ordering::Relaxed);
+        let is_older = format != OLDEST_FORMAT && !Feature::Meanings.is_in(format);
+        self.upgrade.has_older_routines.store(is_older, Ordering::Relaxed);
     }
 
     /// Does what is left of the upgrade, if the cluster's format permits it. Returns a warning for
@@ -97,6 +118,11 @@ impl SchemaChanger {
         if self.upgrade.has_older_grants.load(Ordering::Relaxed) {
             log_widened_grants(&self.catalog.refresh().await?);
             self.upgrade.has_older_grants.store(false, Ordering::Relaxed);
+        }
+        if self.upgrade.has_older_routines.load(Ordering::Relaxed) {
+            let whole = self.catalog.refresh().await?;
+            databases(&whole).iter().for_each(|home| log(home, &earlier_changes(&whole.of(home))));
+            self.upgrade.has_older_routines.store(false, Ordering::Relaxed);
         }
         while let Some(table) = overwritten(&self.catalog.current(), &failed) {
             if !self.repair(table).await? {
@@ -116,24 +142,26 @@ impl SchemaChanger {
             let first = self.cluster.allocate_ids(count).await?;
             self.take_step(Step::ConvertEntries(first..first + count)).await?;
         }
-        if !is_pending(&self.catalog.current(), &failed)
+        let reviews = has_older_meanings(&self.catalog.current())
+            && self.cluster.has(meanings::NEWEST).await?;
+        if !reviews && !is_pending(&self.catalog.current(), &failed)
             || !self.cluster.has(Feature::ResolvedDefinitions).await?
         {
             return Ok(warnings);
         }
         let whole = self.catalog.refresh().await?;
-        let others = whole.databases().map(|name| Some(Arc::from(name)));
-        for home in std::iter::once(None).chain(others).collect::<Vec<DatabaseName>>() {
-            let known = warnings.len();
+        for home in databases(&whole) {
+            let mut note = |new: Vec<SqlError>| {
+                log(&home, &new);
+                warnings.extend(new);
+            };
             if !whole.of(&home).is_resolved() {
-                warnings.extend(self.take_step(Step::Convert(home.clone())).await?);
+                note(self.take_step(Step::Convert(home.clone())).await?);
             }
-            warnings.extend(self.rebuild_stale(&home, &mut failed).await?);
-            for warning in &warnings[known..] {
-                let message = &warning.message;
-                let detail = &warning.detail;
-                tracing::warn!(database = home.as_deref(), detail, "{message}");
+            if reviews && has_older_meanings(&whole.of(&home)) {
+                note(self.take_step(Step::ReviewMeanings(home.clone())).await?);
             }
+            note(self.rebuild_stale(&home, &mut failed).await?);
         }
         Ok(warnings)
     }
@@ -200,6 +228,8 @@ impl SchemaChanger {
                     && self.cluster.will_have(Feature::DatabaseDefaults).await
                 || has_entries(&self.catalog.current())
                     && self.cluster.will_have(Feature::ListedDefinitions).await
+                || has_older_meanings(&self.catalog.current())
+                    && self.cluster.will_have(meanings::NEWEST).await
             {
                 let changer = self.clone();
                 // It goes on if the session stops waiting.

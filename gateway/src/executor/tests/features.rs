@@ -54,3 +54,35 @@ async fn a_statement_is_refused_below_its_format_and_accepted_at_it() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_statements_of_release_0_1_0_work_at_its_format() {
+    let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+    let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    node.format.store(quorate_proto::MIXED_FORMAT_MIN, Ordering::Relaxed);
+    let gateway = gateway(&node, &clock);
+    gateway.catalog().refresh().await.unwrap();
+    let mut client = session(&gateway);
+    for sql in [
+        "CREATE SCHEMA tenant",
+        "CREATE EXTENSION pgcrypto WITH SCHEMA tenant",
+        "CREATE DATABASE shop LOCALE 'en_US.UTF-8' TEMPLATE template0",
+        "CREATE DOMAIN pause AS interval minute",
+        "CREATE TABLE lease (span interval day to second(3), spans interval day[], at text)",
+        "ALTER TABLE lease ADD COLUMN grace interval hour DEFAULT '1 hour'",
+        "CREATE VIEW busy AS SELECT * FROM pg_stat_activity",
+        "CREATE VIEW rights AS SELECT relname, relacl, relfrozenxid FROM pg_class",
+        "SELECT * FROM busy, rights WHERE relacl[1] LIKE '%=r/%'",
+        "SELECT FROM pg_class WHERE relacl[1] LIKE '%=r/%'",
+        "CREATE FUNCTION json_value(text, int) RETURNS text IMMUTABLE RETURN $1",
+        "CREATE INDEX ON lease (public.json_value(at, 1), to_date(at, 'YYYY'))",
+        "ALTER TABLE lease ADD COLUMN n int",
+    ] {
+        run(&mut client, sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    }
+    let catalog = gateway.catalog().refresh().await.unwrap();
+    let lease = catalog.tables().find(|table| table.name.local() == "lease").unwrap();
+    let types = Vec::from_iter(lease.columns[..2].iter().map(|column| column.ty.to_string()));
+    assert_eq!(types, ["interval(3)", "interval[]"]);
+    assert!(lease.computed.iter().all(|part| part.computed_in == 23));
+}

@@ -38,7 +38,8 @@ impl Binder<'_> {
         if parts.len() > 1 && !self.reader.is_stored {
             self.check_collation_schema(&full)?;
         }
-        if self.reader.depth == 0 && !self.reader.is_resolved {
+        let is_built_in = || self.context.catalog.made_collation(&full).is_none();
+        if self.reader.depth == 0 && !self.reader.is_resolved && is_built_in() {
             collation.iter().try_for_each(Collation::check_options)?;
         }
         self.note_collation(name, &full);

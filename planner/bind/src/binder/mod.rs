@@ -15,6 +15,7 @@ mod built_in_rights;
 mod calls;
 mod casts;
 mod collations;
+mod converted;
 mod domains;
 mod expr;
 mod folds;

@@ -3,6 +3,7 @@
 use quorate_functions::cast::{is_text, keeps_value};
 use quorate_functions::names::operator_function;
 use quorate_functions::resolve::common::common_type;
+use quorate_functions::resolve::was_text;
 use quorate_functions::resolve::{comparable, postgres, undefined_operator};
 use quorate_functions::text::trigrams;
 use quorate_syntax::spelling::SYMMETRIC;
@@ -194,7 +195,7 @@ impl Binder<'_> {
         {
             return self.call("pg_match", vec![value, pattern]);
         }
-        if !is_text(value.ty) || !is_text(pattern.ty) {
+        if !is_text(value.ty) && !was_text(value.ty) || !is_text(pattern.ty) {
             return Err(no_operator(written, &[value, pattern]));
         }
         let mut both = [value, pattern];

@@ -130,6 +130,9 @@ impl Binder<'_> {
         for part in &def.computed {
             let bound = self.index_part(def, row, part).ok();
             let bound = bound.filter(|value| def.resolved || !may_have_differed(value));
+            let sql = part.generated.as_deref().unwrap_or_default();
+            let changed = self.context.catalog.changed_since(part.computed_in, sql);
+            let bound = bound.filter(|_| changed.is_none());
             parts.extend(bound.map(|value| (part.id, as_seen_with(value, &style::current()))));
         }
         // A query calls none of their functions unless it names them itself.

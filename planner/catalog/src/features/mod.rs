@@ -6,7 +6,9 @@
 //!
 //! * `tables`: tables with their columns, indexes and rules; `objects`: all other definitions.
 //! * `types`: the types of columns; `texts`: stored SQL; `values`: the values of rows.
+//! * `lowering`: the form in which an older release stored the same statement.
 
+mod lowering;
 mod objects;
 mod tables;
 mod texts;

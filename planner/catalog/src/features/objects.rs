@@ -211,7 +211,7 @@ impl Needs<'_> {
         self.add_if(!built_in.is_empty(), Feature::BuiltInRights);
         // An older release may drop the record, which leaves the extension in `public`.
         for ExtensionEntry { name: _, home, owner: _, comment: _ } in extensions {
-            self.add_if(matches!(home, Home::Schema(_)), Feature::CatalogTypes);
+            let (Home::Public | Home::Catalog | Home::Schema(_)) = home;
         }
     }
 

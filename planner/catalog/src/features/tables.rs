@@ -48,7 +48,7 @@ impl Needs<'_> {
             self.add(Feature::Views);
             self.text(sql);
         }
-        if let Some(Partitioning { strategy, keys }) = partitioning {
+        if let Some(Partitioning { strategy, keys, computed_in: _ }) = partitioning {
             self.texts(keys);
             self.add(match strategy {
                 Strategy::Range | Strategy::List => Feature::Partitions,
@@ -87,7 +87,7 @@ impl Needs<'_> {
         #[rustfmt::skip]
         let ColumnDef {
             id: _, name: _, ty, nullable: _, default, hidden: _, domain, missing, identity,
-            comment, generated, recorded: _,
+            comment, generated, computed_in: _, recorded: _,
         } = column;
         self.ty(*ty);
         self.default_value(default.as_ref());

@@ -51,6 +51,9 @@ pub struct Partitioning {
     pub strategy: Strategy,
     /// The partition key: columns and expressions, as SQL.
     pub keys: Vec<String>,
+    /// The cluster's format when the rows were routed ([`crate::meanings`]); 0 if it is not known.
+    #[serde(default)]
+    pub computed_in: u32,
 }
 
 /// An end of a range, in one of the keys.

@@ -74,7 +74,7 @@ fn columns(columns: &mut [ColumnDef], visit: Visitor<'_>) {
         let ColumnDef {
             ty, domain, generated,
             id: _, name: _, nullable: _, default: _, hidden: _, missing: _, identity: _, comment: _,
-            recorded: _,
+            computed_in: _, recorded: _,
         } = column;
         visit(Part::Column(place), Target::Type(ty, domain.as_mut()));
         if let Some(sql) = generated {

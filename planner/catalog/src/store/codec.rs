@@ -23,7 +23,7 @@ use crate::kv::{Span, WriteOp};
 use crate::listed::ListedDef;
 use crate::references::Referrer;
 use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings};
-use crate::routines::RoutineDef;
+use crate::routines::{BodyForm, RoutineDef};
 use crate::schemas::SchemaDef;
 use crate::sequences::SequenceDef;
 use crate::tables::TableDef;
@@ -146,6 +146,38 @@ pub fn routine_key(id: ObjectId) -> Bytes {
 /// The write that stores a routine's definition.
 pub fn put_routine(def: &RoutineDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(routine_key(def.id), definition(def)?))
+}
+
+/// The resolved body of a routine whose row has the body that release 0.1.0 has stored.
+#[derive(Serialize, serde::Deserialize)]
+struct ResolvedBody {
+    resolved: Option<String>,
+}
+
+/// The write that stores a converted routine so that release 0.1.0 still runs its own text.
+pub fn put_converted_routine(def: &RoutineDef) -> SqlResult<WriteOp> {
+    #[derive(Serialize)]
+    struct Row {
+        #[serde(flatten)]
+        def: RoutineDef,
+        #[serde(flatten)]
+        beside: ResolvedBody,
+    }
+    let Some(body) = def.written.clone() else { return put_routine(def) };
+    let beside = ResolvedBody { resolved: Some(def.body.clone()) };
+    let row = Row { def: RoutineDef { body, form: None, written: None, ..def.clone() }, beside };
+    Ok(WriteOp::put(routine_key(def.id), definition(&row)?))
+}
+
+fn decode_routine(value: &[u8]) -> SqlResult<RoutineDef> {
+    let mut def: RoutineDef = decode(value)?;
+    if def.form.is_none()
+        && let Some(resolved) = decode::<ResolvedBody>(value)?.resolved
+    {
+        def.written = Some(std::mem::replace(&mut def.body, resolved));
+        def.form = Some(BodyForm::Converted);
+    }
+    Ok(def)
 }
 
 /// The row of a listed object.
@@ -298,7 +330,7 @@ pub fn definition_in(write: &WriteOp) -> SqlResult<Option<Definition>> {
         Some(&SEQUENCE_TAG) => Some(Definition::Sequence(decode(value)?)),
         Some(&VIEW_TAG) => Some(Definition::View(decode(value)?)),
         Some(&SCHEMA_TAG) => Some(Definition::Schema(decode(value)?)),
-        Some(&ROUTINE_TAG) => Some(Definition::Routine(decode(value)?)),
+        Some(&ROUTINE_TAG) => Some(Definition::Routine(decode_routine(value)?)),
         Some(&LISTED_TAG) => Some(Definition::Listed(decode(value)?)),
         _ => None,
     })
@@ -364,7 +396,7 @@ impl RowChange {
             [VIEW_TAG, ..] => object(Object::View, catalog.views.get(&id), value.map(decode)),
             [SCHEMA_TAG, ..] => object(Object::Schema, catalog.schemas.get(&id), value.map(decode)),
             [ROUTINE_TAG, ..] => {
-                object(Object::Routine, catalog.routine_by_id(id), value.map(decode))
+                object(Object::Routine, catalog.routine_by_id(id), value.map(decode_routine))
             }
             [LISTED_TAG, ..] => object(Object::Listed, catalog.listed.get(&id), value.map(decode)),
             [ROLE_TAG, ..] => Ok(Self::Role(id, value.map(decode).transpose()?)),

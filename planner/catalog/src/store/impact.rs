@@ -60,6 +60,7 @@ fn for_writers(table: &TableDef) -> TableDef {
     for column in &mut table.columns {
         (column.comment, column.recorded) = Default::default();
     }
+    table.recorded_formats().for_each(|format| *format = 0);
     for index in &mut table.indexes {
         (index.comment, index.recorded) = Default::default();
     }

@@ -63,6 +63,8 @@ pub enum Link {
     Reference,
     /// A table or a view is being changed, or waits to be converted from an earlier format.
     Unfinished,
+    /// A table stores values of expressions that an earlier release has computed.
+    OlderMeanings,
     /// A table stands in for a definition that cannot be used.
     Damaged,
 }
@@ -188,6 +190,7 @@ pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
         table.vector_indexes().next().map(|_| Link::VectorIndex),
         table.reference.map(|_| Link::Reference),
         is_unfinished.then_some(Link::Unfinished),
+        table.has_older_meanings().then_some(Link::OlderMeanings),
         table.damage.as_ref().map(|_| Link::Damaged),
     ];
     let keys = table.foreign_keys.iter().map(|key| Link::RefersTo(key.parent));

@@ -77,6 +77,10 @@ pub struct ColumnDef {
     /// `GENERATED ALWAYS AS`: the expression that its values are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generated: Option<String>,
+    /// The cluster's format when the expression's values were computed ([`crate::meanings`]); 0 if
+    /// it is not known.
+    #[serde(default, skip_serializing_if = "recorded::is_empty")]
+    pub computed_in: u32,
     /// What is only shown.
     #[serde(default, skip_serializing_if = "recorded::is_empty")]
     pub recorded: RecordedColumn,
@@ -97,6 +101,7 @@ impl ColumnDef {
             identity: None,
             comment: None,
             generated: None,
+            computed_in: 0,
             recorded: RecordedColumn::default(),
         }
     }

@@ -91,7 +91,9 @@ impl NewType {
             Self::Collated(base, name) => {
                 let (ty, def) = base.resolve(catalog)?;
                 let collation = catalog.collation(name)?;
-                collation.iter().try_for_each(Collation::check_options)?;
+                if catalog.made_collation(name).is_none() {
+                    collation.iter().try_for_each(Collation::check_options)?;
+                }
                 Ok((collations::collated(ty, collation.as_ref())?, def))
             }
             Self::Named { name, array } => {

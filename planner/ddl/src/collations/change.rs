@@ -13,6 +13,19 @@ use super::{CollationOp, NewCollation};
 use crate::types::change::{ColumnBasis, drop_each};
 
 impl CollationOp {
+    /// Checks that a new collation obeys all its options.
+    ///
+    /// # Errors
+    /// `0A000`
+    pub fn check_options(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
+        match self {
+            Self::Create { name, new, .. } if catalog.collation_named(name).is_none() => {
+                new.text(catalog, name).map_or(Ok(()), |text| text.collation().check_options())
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
@@ -61,7 +74,6 @@ impl NewCollation {
                 .map_or((None, true), |other| (other.locale, other.is_deterministic)),
         };
         let collation = Collation::new(name.local(), locale.as_deref(), is_deterministic)?;
-        collation.check_options()?;
         check_name(&collation)?;
         Ok(Collated::of(PgType::Text, &collation))
     }

@@ -1,5 +1,6 @@
 //! Resolves the definitions that earlier releases stored as they were written.
 
+pub(crate) mod meanings;
 mod old_bodies;
 
 use std::ops::ControlFlow;
@@ -27,6 +28,7 @@ use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::{FormatSettings, style};
 use sqlparser::ast::{self, Expr, SelectItem, SetExpr, TableFactor};
 
+pub use self::old_bodies::earlier_changes;
 use crate::bind::Build;
 use crate::renames::views_in_order;
 

@@ -3,16 +3,22 @@
 //! That release stored `RETURN x` as `SELECT x`, so such a body may also have been a text that is
 //! meant to follow its caller's search path. A body is resolved only if it has the layout that the
 //! release gave standard bodies, and if a caller's names could gain rights or break a rule in it.
+//!
+//! In all bodies of that release, a call of a user's routine gets its schema if a built-in function
+//! has taken the name since.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_bind::SystemTables;
 use quorate_catalog::expressions::may_contain;
+use quorate_catalog::meanings::added::unqualified_calls;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{BodyForm, Language, RoutineDef, Volatility};
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, Referrer};
+use quorate_proto::MIXED_FORMAT_MIN;
+use quorate_syntax::deparse;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::PUBLIC;
 
@@ -55,14 +61,18 @@ pub(super) fn convert(
         return Ok(());
     }
     let relied_on = relied_on(catalog);
+    let hidden = catalog.routines_hidden_since(MIXED_FORMAT_MIN);
     for def in catalog.routines().filter(|def| def.lacks_form()) {
         let mut new = RoutineDef { form: Some(BodyForm::Text), ..RoutineDef::clone(def) };
+        let home = || [def.name.schema(), PUBLIC].map(String::from).into();
+        let path = own_path(def, catalog).unwrap_or_else(home);
+        change.notices.extend(qualify_calls(&mut new, &hidden, &path));
         if relied_on.contains(&def.id) && may_be_standard(def) {
-            let home = || [def.name.schema(), PUBLIC].map(String::from).into();
-            let path = own_path(def, catalog).unwrap_or_else(home);
             let author = Some(catalog.access().owner(On::Object(def.id)));
-            match (Build { author, ..Build::stored(catalog, &path, system) }).resolver().body(def) {
+            let build = Build { author, ..Build::stored(catalog, &path, system) };
+            match build.resolver().body(&new) {
                 Ok(body) => {
+                    change.notices.push(bound_names(def));
                     new.written = Some(std::mem::replace(&mut new.body, body));
                     new.form = Some(BodyForm::Converted);
                 }
@@ -72,6 +82,61 @@ pub(super) fn convert(
         change.writes.push(codec::put_routine(&new)?);
     }
     Ok(())
+}
+
+/// Writes the schema before each call of a hidden routine: the first on a path, or else the only
+/// one that has the name.
+fn qualify_calls(def: &mut RoutineDef, hidden: &[&RoutineDef], path: &[String]) -> Vec<SqlError> {
+    let mut notices = Vec::new();
+    for name in BTreeSet::from_iter(hidden.iter().map(|callee| callee.name.local())) {
+        let calls = unqualified_calls(&def.body, name);
+        let callees = hidden.iter().filter(|callee| callee.name.local() == name);
+        let schemas = BTreeSet::from_iter(callees.map(|callee| callee.name.schema()));
+        let on_path = path.iter().map(String::as_str).find(|schema| schemas.contains(schema));
+        match on_path.or(schemas.first().copied().filter(|_| schemas.len() == 1)) {
+            _ if calls.is_empty() => {}
+            Some(schema) => {
+                let prefix = format!("{}.", deparse::name(schema));
+                calls.iter().rev().for_each(|call| def.body.insert_str(call.start, &prefix));
+                let message = format!(
+                    "{} {} now calls {prefix}{name}, because a built-in function has that name",
+                    def.kind.word(),
+                    def.name.sql()
+                );
+                notices.push(SqlError::new(SqlState::WARNING, message));
+            }
+            None => notices.push(taken_over(def, name)),
+        }
+    }
+    notices
+}
+
+fn bound_names(def: &RoutineDef) -> SqlError {
+    let name = def.name.sql();
+    let message = format!("{} {name} no longer follows the search path", def.kind.word());
+    SqlError::new(SqlState::WARNING, message)
+        .with_detail("To have it follow its caller's path, repeat its CREATE OR REPLACE.")
+}
+
+fn taken_over(def: &RoutineDef, callee: &str) -> SqlError {
+    let name = def.name.sql();
+    let message = format!("{} {name} may call the built-in {callee}", def.kind.word());
+    SqlError::new(SqlState::WARNING, message).with_detail(
+        "Release 0.1.0 called the user's routine of that name. To call it, add its schema.",
+    )
+}
+
+/// What an earlier upgrade from release 0.1.0 has changed about the routines of a database.
+pub fn earlier_changes(catalog: &CatalogSnapshot) -> Vec<SqlError> {
+    let hidden = catalog.routines_hidden_since(MIXED_FORMAT_MIN);
+    let names = BTreeSet::from_iter(hidden.iter().map(|def| def.name.local()));
+    let mut notices = Vec::new();
+    for def in catalog.routines().filter(|def| !def.lacks_form() && !def.has_standard_body()) {
+        notices.extend((def.form == Some(BodyForm::Converted)).then(|| bound_names(def)));
+        let called = names.iter().filter(|name| !unqualified_calls(&def.body, name).is_empty());
+        notices.extend(called.map(|name| taken_over(def, name)));
+    }
+    notices
 }
 
 fn warning(def: &RoutineDef, error: &SqlError) -> SqlError {

@@ -201,7 +201,8 @@ pub(crate) fn compute(table: &mut TableDef, new: &NewExpression) -> SqlResult<Co
     }
     let id = ColumnId(table.next_column_id);
     table.next_column_id += 1;
-    let part = ColumnDef::of(id, new.sql.clone(), ty);
+    let computed_in = quorate_catalog::meanings::CURRENT;
+    let part = ColumnDef { computed_in, ..ColumnDef::of(id, new.sql.clone(), ty) };
     table.computed.push(ColumnDef { generated: Some(new.sql.clone()), hidden: true, ..part });
     Ok(id)
 }

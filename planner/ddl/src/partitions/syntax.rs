@@ -45,7 +45,7 @@ pub(crate) fn partitioning(by: &ast::Expr) -> SqlResult<Partitioning> {
         let message = "cannot use \"list\" partition strategy with more than one column";
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    Ok(Partitioning { strategy, keys })
+    Ok(Partitioning { strategy, keys, computed_in: quorate_catalog::meanings::CURRENT })
 }
 
 /// The rows of a partition.

@@ -302,6 +302,7 @@ pub(super) fn column_def(
         default: column.default.clone().or(inherited),
         domain: of.and_then(|def| def.domain_of(ty)),
         generated: column.generated.clone(),
+        computed_in: column.generated.as_ref().map_or(0, |_| quorate_catalog::meanings::CURRENT),
         recorded: RecordedColumn { collation, ..RecordedColumn::default() },
         ..ColumnDef::of(id, short_name(&column.name), ty)
     })

@@ -1,0 +1,58 @@
+//! Calls of a routine whose body the upgrade from release 0.1.0 has resolved. That release looked
+//! the body's names up along the caller's search path, and the author may have meant that.
+
+use std::collections::BTreeSet;
+
+use quorate_catalog::ObjectId;
+use quorate_catalog::roles::On;
+use quorate_catalog::routines::{BodyForm, RoutineDef, Volatility};
+use quorate_syntax::tree;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use super::Binder;
+use crate::resolve::Resolver;
+
+impl Binder<'_> {
+    /// Refuses a call if the caller's path gives the body other objects than the upgrade did. An
+    /// object of another ordinary role only counts if the body writes.
+    pub(super) fn check_converted(&self, def: &RoutineDef) -> SqlResult<()> {
+        let (Some(BodyForm::Converted), Some(written)) = (def.form, &def.written) else {
+            return Ok(());
+        };
+        let has_path = def.properties.settings.iter().any(|(name, _)| name == "search_path");
+        let is_immutable = def.properties.volatility == Volatility::Immutable;
+        if has_path || is_immutable || self.reader.is_stored || self.notes.is_some() {
+            return Ok(());
+        }
+        let resolver = Resolver {
+            context: self.context,
+            renamed: None,
+            simplify: &|_| Ok(()),
+            author: None,
+            variables: None,
+        };
+        let as_written = RoutineDef { body: written.clone(), ..def.clone() };
+        let Ok(body) = resolver.body(&as_written) else { return Ok(()) };
+        let catalog = self.context.catalog;
+        let objects = |def: &RoutineDef| -> BTreeSet<ObjectId> {
+            def.statements().into_iter().flat_map(|sql| catalog.named_in(sql)).collect()
+        };
+        let writes = |sql: &&str| tree::query_or_write(sql).is_ok_and(|of| tree::writes(&of));
+        let is_writing = def.statements().iter().any(writes);
+        let owner = |id| catalog.access().owner(On::Object(id));
+        let counts = |id: &ObjectId| {
+            is_writing || owner(*id) == owner(def.id) || catalog.access().is_superuser(owner(*id))
+        };
+        let others = &objects(&RoutineDef { body, ..as_written }) - &objects(def);
+        let Some(other) = others.into_iter().find(counts) else { return Ok(()) };
+        let name = def.name.sql();
+        let message = format!("{} {name} no longer follows the search path", def.kind.word());
+        let schema = catalog.name_by_id(other).map_or("", |name| name.schema());
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail(format!(
+                "The upgrade from release 0.1.0 has bound its names. This path finds one of them \
+                 in schema \"{schema}\"."
+            ))
+            .with_hint("Create it again with CREATE OR REPLACE, or give it SET search_path."))
+    }
+}

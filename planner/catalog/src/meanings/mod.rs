@@ -1,0 +1,104 @@
+//! The built-in functions whose results have changed, and the stored expressions that this concerns.
+//!
+//! An index expression, a generated column and a partition key record the format of the cluster
+//! that computed their values. The upgrade compares that with [`CHANGES`] and with the [`added`]
+//! names. `tests/meanings` holds the results of each release, and a test fails for a difference
+//! that is not listed here.
+
+pub mod added;
+
+use quorate_proto::Feature;
+
+use self::added::unqualified_calls;
+use crate::routines::RoutineDef;
+use crate::store::snapshot::CatalogSnapshot;
+use crate::tables::TableDef;
+
+/// A feature whose nodes all compute as this release does. A new entry raises it.
+pub const NEWEST: Feature = Feature::Meanings;
+
+/// The format that a new expression records.
+pub const CURRENT: u32 = NEWEST.format();
+
+/// Results that an earlier release computed differently.
+#[derive(Debug)]
+pub struct Change {
+    /// The first format whose nodes all have the new results.
+    pub format: u32,
+    /// An expression that is concerned has one of these functions, operators or types.
+    pub words: &'static [&'static str],
+}
+
+/// All changes. The changelog explains each word.
+pub const CHANGES: &[Change] = &[
+    Change { format: 27, words: &["ts_rank", "keyvalue"] },
+    Change { format: 29, words: &["to_char", "to_date", "to_number", "to_timestamp"] },
+];
+
+/// Whether a text in small letters has a name or an operator that is not part of a longer one.
+fn has_word(text: &str, word: &str) -> bool {
+    let is_letter = |sign: char| sign.is_alphanumeric() || sign == '_';
+    let continues = |sign: char| match word.starts_with(is_letter) {
+        true => is_letter(sign),
+        false => "<>#=-".contains(sign),
+    };
+    text.match_indices(word).any(|(at, _)| {
+        !text[..at].ends_with(continues) && !text[at + word.len()..].starts_with(continues)
+    })
+}
+
+/// A word of a text whose meaning has changed since a format.
+pub fn changed_word(format: u32, sql: &str) -> Option<&'static str> {
+    let text = sql.to_lowercase();
+    let changes = CHANGES.iter().filter(|change| format < change.format);
+    changes.flat_map(|change| change.words).copied().find(|word| has_word(&text, word))
+}
+
+impl CatalogSnapshot {
+    /// A word whose meaning has changed since a format, in a stored expression or in a routine that
+    /// it may call.
+    pub fn changed_since(&self, format: u32, sql: &str) -> Option<String> {
+        if format >= CURRENT {
+            return None;
+        } else if let Some(word) = changed_word(format, sql) {
+            return Some(word.to_owned());
+        }
+        let named = self.named_in(sql);
+        named.iter().find_map(|id| self.routine_by_id(*id))?;
+        let hidden = self.routines_hidden_since(format);
+        let (mut called, mut others): (Vec<_>, Vec<_>) =
+            self.routines().partition(|def| named.contains(&def.id));
+        while let Some(caller) = called.pop() {
+            let text = Vec::from_iter(caller.defaults().chain([&*caller.body])).join(" ");
+            let calls = |def: &&&RoutineDef| !unqualified_calls(&text, def.name.local()).is_empty();
+            let taken_over = hidden.iter().find(calls).map(|def| def.name.local());
+            if let Some(word) = changed_word(format, &text).or(taken_over) {
+                return Some(word.to_owned());
+            }
+            let text = text.to_lowercase();
+            called.extend(
+                others.extract_if(.., |def| text.contains(&def.name.local().to_lowercase())),
+            );
+        }
+        None
+    }
+}
+
+impl TableDef {
+    /// Whether the upgrade has yet to look at an expression whose values are stored.
+    pub fn has_older_meanings(&self) -> bool {
+        let mut columns = self.columns.iter().chain(&self.computed);
+        let mut partitioning = self.partitioning.iter();
+        columns.any(|column| column.generated.is_some() && column.computed_in < CURRENT)
+            || partitioning
+                .any(|by| by.computed_in < CURRENT && by.keys.iter().any(|key| key.contains('(')))
+    }
+
+    /// The formats that the table's expressions record.
+    pub fn recorded_formats(&mut self) -> impl Iterator<Item = &mut u32> {
+        let columns = self.columns.iter_mut().chain(&mut self.computed);
+        let generated = columns.filter(|column| column.generated.is_some());
+        let of_keys = self.partitioning.iter_mut().map(|by| &mut by.computed_in);
+        generated.map(|column| &mut column.computed_in).chain(of_keys)
+    }
+}
