@@ -221,6 +221,9 @@ impl MemDb {
     async fn change(&self, op: &DdlOp) -> SqlResult<Answer> {
         let catalog = self.catalog()?;
         let op = self.planner.settle_ddl(op, &catalog, &self.settings)?;
+        if let DdlOp::Collation(collation) = &op {
+            collation.check_options(&catalog)?;
+        }
         let mut values = Vec::new();
         for OpenDefault { sql, ty } in open_defaults(&op, &catalog)? {
             let answer = Box::pin(self.run(&format!("SELECT CAST({sql} AS {ty})"))).await?;

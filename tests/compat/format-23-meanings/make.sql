@@ -19,6 +19,9 @@ CREATE FUNCTION digest_of(t text) RETURNS int LANGUAGE plpgsql IMMUTABLE AS $$BE
 CREATE TABLE page (id int PRIMARY KEY, url text);
 INSERT INTO page SELECT g, 'url' || g FROM generate_series(1, 200) g;
 CREATE UNIQUE INDEX by_digest ON page (digest_of(url));
+CREATE FUNCTION executed(t text) RETURNS int LANGUAGE plpgsql IMMUTABLE
+    AS $$DECLARE n int; BEGIN EXECUTE 'SELECT hashtext($1)' INTO n USING t; RETURN n; END$$;
+CREATE INDEX by_text ON page (executed(url));
 CREATE FUNCTION json_value(j jsonb, k text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT j ->> k';
 CREATE TABLE doc (id int PRIMARY KEY, body jsonb);
 CREATE INDEX by_name ON doc (json_value(body, 'name'));

@@ -31,7 +31,7 @@ async fn upgraded(name: &str) -> (Demo, tempfile::TempDir) {
 
 fn assert_logged(demo: &Demo, rebuilt: &[&str], others: &[&str]) {
     let log = demo.log();
-    for index in ["by_moment", "by_wrapper", "by_digest", "by_name", "by_lower"] {
+    for index in ["by_moment", "by_wrapper", "by_digest", "by_text", "by_name", "by_lower"] {
         let is_rebuilt = log.contains(&format!("{index} is rebuilt"));
         assert_eq!(is_rebuilt, rebuilt.contains(&index), "{index}: {log}");
     }
@@ -47,14 +47,15 @@ fn assert_logged(demo: &Demo, rebuilt: &[&str], others: &[&str]) {
 async fn routines_keep_their_callees_and_only_changed_indexes_are_rebuilt() {
     let _permit = permit::light().await;
     let (demo, _folder) = upgraded("format-23-meanings").await;
-    assert_logged(&demo, &["by_moment", "by_wrapper"], &["digest_of now calls public.hashtext"]);
+    let calls = ["digest_of now calls public.hashtext", "executed may call the built-in hashtext"];
+    assert_logged(&demo, &["by_moment", "by_wrapper", "by_text"], &calls);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_that_an_earlier_release_has_upgraded_is_repaired_too() {
     let _permit = permit::light().await;
     let (demo, _folder) = upgraded("format-32-meanings").await;
-    let rebuilt = ["by_moment", "by_wrapper", "by_digest"];
+    let rebuilt = ["by_moment", "by_wrapper", "by_digest", "by_text"];
     assert_logged(&demo, &rebuilt, &["digest_of may call the built-in hashtext"]);
 }
 

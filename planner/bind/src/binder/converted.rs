@@ -4,17 +4,20 @@
 use std::collections::BTreeSet;
 
 use quorate_catalog::ObjectId;
+use quorate_catalog::names::is_temporary;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{BodyForm, RoutineDef, Volatility};
 use quorate_syntax::tree;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 use super::Binder;
 use crate::resolve::Resolver;
 
 impl Binder<'_> {
-    /// Refuses a call if the caller's path gives the body other objects than the upgrade did. An
-    /// object of another ordinary role only counts if the body writes.
+    /// Refuses a call if the caller's path gives the body other objects than the upgrade did. If
+    /// the body only reads, temporary objects and those that another ordinary role controls do not
+    /// count.
     pub(super) fn check_converted(&self, def: &RoutineDef) -> SqlResult<()> {
         let (Some(BodyForm::Converted), Some(written)) = (def.form, &def.written) else {
             return Ok(());
@@ -40,8 +43,15 @@ impl Binder<'_> {
         let writes = |sql: &&str| tree::query_or_write(sql).is_ok_and(|of| tree::writes(&of));
         let is_writing = def.statements().iter().any(writes);
         let owner = |id| catalog.access().owner(On::Object(id));
+        let is_trusted =
+            |id| owner(id) == owner(def.id) || catalog.access().is_superuser(owner(id));
+        let is_in_trusted_schema = |name: &QualifiedName| {
+            let schema = catalog.schemas().find(|schema| schema.name.local == name.schema());
+            !is_temporary(name.schema()) && schema.is_none_or(|schema| is_trusted(schema.id))
+        };
         let counts = |id: &ObjectId| {
-            is_writing || owner(*id) == owner(def.id) || catalog.access().is_superuser(owner(*id))
+            is_writing
+                || is_trusted(*id) && catalog.name_by_id(*id).is_some_and(is_in_trusted_schema)
         };
         let others = &objects(&RoutineDef { body, ..as_written }) - &objects(def);
         let Some(other) = others.into_iter().find(counts) else { return Ok(()) };

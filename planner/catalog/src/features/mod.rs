@@ -38,11 +38,13 @@ struct Needs<'c> {
     /// The catalog that has the definitions.
     catalog: &'c CatalogSnapshot,
     newest: Option<Feature>,
+    /// The text is a default, which nodes need not compute alike.
+    is_in_default: bool,
 }
 
 impl<'c> Needs<'c> {
     fn new(catalog: &'c CatalogSnapshot) -> Self {
-        Self { catalog, newest: None }
+        Self { catalog, newest: None, is_in_default: false }
     }
 
     fn add(&mut self, feature: Feature) {

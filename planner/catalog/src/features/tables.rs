@@ -102,7 +102,9 @@ impl Needs<'_> {
     }
 
     pub(super) fn default_value(&mut self, default: Option<&DefaultExpr>) {
+        self.is_in_default = true;
         self.texts(default.map(|DefaultExpr { sql }| sql));
+        self.is_in_default = false;
     }
 
     pub(super) fn domain(&mut self, domain: &DomainUse) {

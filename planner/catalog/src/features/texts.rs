@@ -8,6 +8,7 @@ use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
 use quorate_types::collation::BYTEWISE;
 use quorate_types::numeric::{Numeric, is_long};
+use quorate_types::{Moment, PgType};
 use sqlparser::ast::{self, BinaryOperator, Expr, TypedString, Value, Visitor};
 
 use super::{Feature, Needs};
@@ -42,6 +43,10 @@ impl Needs<'_> {
 
     fn cast(&mut self, to: &ast::DataType) {
         let Ok(ty) = pg_type(to, Names::new(self.catalog, &public_alone())) else { return };
+        // Older nodes read the fields of an interval, and ignore them.
+        if self.is_in_default && matches!(ty, PgType::Rounded(Moment::Fields(_), _)) {
+            return;
+        }
         let mut stored = Needs::new(self.catalog);
         stored.ty(ty);
         self.newest =

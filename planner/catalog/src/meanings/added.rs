@@ -105,7 +105,16 @@ impl CatalogSnapshot {
     }
 }
 
-/// The places in a body where it calls a function by this name, without a schema.
+/// Whether a body may call a built-in name without a schema, also in a text that it executes.
+pub fn may_call(body: &str, name: &str) -> bool {
+    let text = body.to_lowercase().replace('"', "");
+    let continues = |sign: char| sign.is_alphanumeric() || matches!(sign, '_' | '.');
+    text.match_indices(name).any(|(at, _)| {
+        !text[..at].ends_with(continues) && text[at + name.len()..].trim_start().starts_with('(')
+    })
+}
+
+/// The places in a body's own code where it calls this name without a schema.
 pub fn unqualified_calls(body: &str, name: &str) -> Vec<Range<usize>> {
     let tokens = tokenize(body).unwrap_or_default();
     let is_at = |place: Option<usize>, wanted: &Token| {

@@ -1,4 +1,4 @@
-//! The built-in functions whose results have changed, and the stored expressions that this concerns.
+//! The built-in functions whose results have changed, and the stored expressions that use them.
 //!
 //! An index expression, a generated column and a partition key record the format of the cluster
 //! that computed their values. The upgrade compares that with [`CHANGES`] and with the [`added`]
@@ -9,7 +9,7 @@ pub mod added;
 
 use quorate_proto::Feature;
 
-use self::added::unqualified_calls;
+use self::added::may_call;
 use crate::routines::RoutineDef;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
@@ -70,7 +70,7 @@ impl CatalogSnapshot {
             self.routines().partition(|def| named.contains(&def.id));
         while let Some(caller) = called.pop() {
             let text = Vec::from_iter(caller.defaults().chain([&*caller.body])).join(" ");
-            let calls = |def: &&&RoutineDef| !unqualified_calls(&text, def.name.local()).is_empty();
+            let calls = |def: &&&RoutineDef| may_call(&text, def.name.local());
             let taken_over = hidden.iter().find(calls).map(|def| def.name.local());
             if let Some(word) = changed_word(format, &text).or(taken_over) {
                 return Some(word.to_owned());

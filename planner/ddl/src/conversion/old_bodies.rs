@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use quorate_bind::SystemTables;
 use quorate_catalog::expressions::may_contain;
-use quorate_catalog::meanings::added::unqualified_calls;
+use quorate_catalog::meanings::added::{may_call, unqualified_calls};
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{BodyForm, Language, RoutineDef, Volatility};
 use quorate_catalog::store::codec;
@@ -93,20 +93,18 @@ fn qualify_calls(def: &mut RoutineDef, hidden: &[&RoutineDef], path: &[String]) 
         let callees = hidden.iter().filter(|callee| callee.name.local() == name);
         let schemas = BTreeSet::from_iter(callees.map(|callee| callee.name.schema()));
         let on_path = path.iter().map(String::as_str).find(|schema| schemas.contains(schema));
-        match on_path.or(schemas.first().copied().filter(|_| schemas.len() == 1)) {
-            _ if calls.is_empty() => {}
-            Some(schema) => {
-                let prefix = format!("{}.", deparse::name(schema));
-                calls.iter().rev().for_each(|call| def.body.insert_str(call.start, &prefix));
-                let message = format!(
-                    "{} {} now calls {prefix}{name}, because a built-in function has that name",
-                    def.kind.word(),
-                    def.name.sql()
-                );
-                notices.push(SqlError::new(SqlState::WARNING, message));
-            }
-            None => notices.push(taken_over(def, name)),
+        let schema = on_path.or(schemas.first().copied().filter(|_| schemas.len() == 1));
+        if let Some(schema) = schema.filter(|_| !calls.is_empty()) {
+            let prefix = format!("{}.", deparse::name(schema));
+            calls.iter().rev().for_each(|call| def.body.insert_str(call.start, &prefix));
+            let message = format!(
+                "{} {} now calls {prefix}{name}, because a built-in function has that name",
+                def.kind.word(),
+                def.name.sql()
+            );
+            notices.push(SqlError::new(SqlState::WARNING, message));
         }
+        notices.extend(may_call(&def.body, name).then(|| taken_over(def, name)));
     }
     notices
 }
@@ -133,7 +131,7 @@ pub fn earlier_changes(catalog: &CatalogSnapshot) -> Vec<SqlError> {
     let mut notices = Vec::new();
     for def in catalog.routines().filter(|def| !def.lacks_form() && !def.has_standard_body()) {
         notices.extend((def.form == Some(BodyForm::Converted)).then(|| bound_names(def)));
-        let called = names.iter().filter(|name| !unqualified_calls(&def.body, name).is_empty());
+        let called = names.iter().filter(|name| may_call(&def.body, name));
         notices.extend(called.map(|name| taken_over(def, name)));
     }
     notices
