@@ -393,9 +393,11 @@ impl Privileges {
                             joined(name, values)?
                         };
                         self.check_setting(name, &value)?;
-                        let set = settings.clone().set(name, Some(&value), true, true);
-                        unless_dumped(set.map(drop))?;
                         *property = Property::Setting(std::mem::take(name), value);
+                    }
+                    if let Property::Setting(name, value) = property {
+                        let set = settings.clone().set(name, Some(value.as_str()), true, true);
+                        unless_dumped(set.map(drop))?;
                     }
                 }
             }

@@ -3,7 +3,7 @@ CREATE TABLE visit (id int PRIMARY KEY, at text);
 INSERT INTO visit SELECT g, '2025-03-02 ' || (1 + g % 12) || ':30' FROM generate_series(1, 120) g;
 CREATE FUNCTION parsed(t text) RETURNS timestamptz LANGUAGE plpgsql IMMUTABLE
     AS $$BEGIN RETURN to_timestamp(t, 'YYYY-MM-DD HH:MI'); END$$;
-CREATE FUNCTION moment(t text) RETURNS timestamptz LANGUAGE plpgsql IMMUTABLE AS $$BEGIN RETURN parsed(t); END$$;
+CREATE FUNCTION moment(t text) RETURNS timestamptz LANGUAGE plpgsql IMMUTABLE AS $$BEGIN RETURN public.parsed(t); END$$;
 CREATE INDEX by_moment ON visit (to_timestamp(at, 'YYYY-MM-DD HH:MI'));
 CREATE INDEX by_wrapper ON visit (moment(at));
 CREATE INDEX by_lower ON visit (lower(at));
