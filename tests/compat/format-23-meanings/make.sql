@@ -26,6 +26,13 @@ CREATE FUNCTION json_value(j jsonb, k text) RETURNS text LANGUAGE sql IMMUTABLE 
 CREATE TABLE doc (id int PRIMARY KEY, body jsonb);
 CREATE INDEX by_name ON doc (json_value(body, 'name'));
 
+CREATE ROLE guest;
+CREATE SCHEMA guest AUTHORIZATION guest;
+CREATE FUNCTION guest.hashint4(n int) RETURNS int LANGUAGE sql AS 'SELECT 0';
+ALTER FUNCTION guest.hashint4 OWNER TO guest;
+CREATE FUNCTION guarded() RETURNS int LANGUAGE plpgsql SECURITY DEFINER SET search_path = public
+    AS $$BEGIN RETURN hashint4(1); END$$;
+
 CREATE SCHEMA tenant;
 CREATE TABLE invoice (id int);
 CREATE TABLE tenant.invoice (id int);

@@ -1,3 +1,4 @@
+SELECT prosrc FROM pg_proc WHERE proname = 'guarded';
 SELECT count(*) FROM visit WHERE to_timestamp(at, 'YYYY-MM-DD HH:MI') = '2025-03-02 00:30';
 SELECT count(*) FROM visit WHERE moment(at) = '2025-03-02 00:30';
 SELECT count(*) FROM shift WHERE to_timestamp(at, 'YYYY-MM-DD HH:MI') < '2025-03-02 06:00';

@@ -66,7 +66,7 @@ pub(super) fn convert(
         let mut new = RoutineDef { form: Some(BodyForm::Text), ..RoutineDef::clone(def) };
         let home = || [def.name.schema(), PUBLIC].map(String::from).into();
         let path = own_path(def, catalog).unwrap_or_else(home);
-        change.notices.extend(qualify_calls(&mut new, &hidden, &path));
+        change.notices.extend(qualify_calls(&mut new, &hidden, &path, catalog));
         if relied_on.contains(&def.id) && may_be_standard(def) {
             let author = Some(catalog.access().owner(On::Object(def.id)));
             let build = Build { author, ..Build::stored(catalog, &path, system) };
@@ -85,12 +85,22 @@ pub(super) fn convert(
 }
 
 /// Writes the schema before each call of a hidden routine: the first on a path, or else the only
-/// one that has the name.
-fn qualify_calls(def: &mut RoutineDef, hidden: &[&RoutineDef], path: &[String]) -> Vec<SqlError> {
+/// one that has the name. A routine of another ordinary role is never chosen, because it would run
+/// with the rights of the body.
+fn qualify_calls(
+    def: &mut RoutineDef,
+    hidden: &[&RoutineDef],
+    path: &[String],
+    catalog: &CatalogSnapshot,
+) -> Vec<SqlError> {
+    let owner = |id| catalog.access().owner(On::Object(id));
+    let author = owner(def.id);
+    let is_trusted = |id| owner(id) == author || catalog.access().is_superuser(owner(id));
     let mut notices = Vec::new();
     for name in BTreeSet::from_iter(hidden.iter().map(|callee| callee.name.local())) {
         let calls = unqualified_calls(&def.body, name);
-        let callees = hidden.iter().filter(|callee| callee.name.local() == name);
+        let callees =
+            hidden.iter().filter(|callee| callee.name.local() == name && is_trusted(callee.id));
         let schemas = BTreeSet::from_iter(callees.map(|callee| callee.name.schema()));
         let on_path = path.iter().map(String::as_str).find(|schema| schemas.contains(schema));
         let schema = on_path.or(schemas.first().copied().filter(|_| schemas.len() == 1));
