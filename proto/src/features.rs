@@ -113,6 +113,8 @@ features! {
     DatabaseLocks = 35, "advisory locks of one database";
     ListedDefinitions = 36, "rows for publications, event triggers, text search and extensions";
     Meanings = 37, "the format whose functions have computed an index or a column";
+    CaseRules = 38, "the case rules of collations, and the collations of fields";
+    ColumnNumbers = 38, "the numbers of dropped columns";
 }
 
 /// The format of the first release.

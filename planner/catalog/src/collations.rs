@@ -99,7 +99,8 @@ impl CatalogSnapshot {
         named.min_by_key(|def| def.name.schema() != name.schema()).filter(|_| !is_built_in)
     }
 
-    /// The name of the column in `column COLLATE name`, if that is the column's collation anyway.
+    /// The name of the column in `column COLLATE name`, if the column's type has that collation
+    /// anyway. The two may still differ in whether they order by bytes.
     ///
     /// # Errors
     /// There is no such collation.

@@ -7,13 +7,12 @@ use quorate_bind::tree::RoutineCall;
 use quorate_catalog::names::Names;
 use quorate_catalog::routines::{Language, RoutineDef};
 use quorate_commands::StatementKind;
-use quorate_types::array::element_of;
-use quorate_types::collation::{Collated, DEFAULT};
+use quorate_types::collation::{Bytewise, CollationId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
 
 use crate::plans::{Plan, Plans, Visible};
-use crate::program::{Op, Program, TypeSource};
+use crate::program::{Op, Program, TypeSource, Variable};
 use crate::values::Value;
 use crate::{Host, parser, results, sql_body};
 
@@ -76,6 +75,42 @@ fn type_of(
     })
 }
 
+/// The collation of a variable: its own, that of its model or domain, or that of the arguments.
+fn collation_of(
+    variable: &Variable,
+    declared: &Declared,
+    earlier: (&[Declared], &[CollationId]),
+    call: &RoutineCall,
+    host: &dyn Host,
+) -> CollationId {
+    let context = host.context();
+    let catalog = context.catalog;
+    let bytewise = match (&variable.collation, &variable.ty) {
+        (Some(name), _) => {
+            return Bytewise::named(name).map_or(CollationId::Default, CollationId::Bytewise);
+        }
+        (_, TypeSource::Like(model, None)) => return earlier.1[*model],
+        (_, TypeSource::Like(model, Some(field))) => RowType::in_type(earlier.0[*model].ty)
+            .and_then(|row| {
+                catalog.bytewise_field(row, crate::values::field_of(row, field, "").ok()?.0)
+            }),
+        (_, TypeSource::Column(relation, name)) => {
+            let relation = Names::new(catalog, context.path).existing(relation);
+            relation
+                .and_then(|table| catalog.column_of(&table, name))
+                .ok()
+                .and_then(|of| of.bytewise())
+        }
+        _ => declared.domain.as_ref().and_then(|domain| catalog.bytewise_domain(domain)),
+    };
+    // As in PostgreSQL, the collation of the arguments replaces that of a type, not of a column.
+    let is_column = matches!(variable.ty, TypeSource::Column(..) | TypeSource::Like(..));
+    match call.collation == CollationId::Default || is_column {
+        true => bytewise.map_or(CollationId::Default, CollationId::Bytewise),
+        false => call.collation,
+    }
+}
+
 impl Compiled {
     /// Compiles the body of a call.
     ///
@@ -90,21 +125,20 @@ impl Compiled {
         };
         program.transition_tables.clone_from(&call.transition_tables);
         let mut declared = Vec::new();
-        // A variable without a collation has that of the arguments.
-        let collation =
-            call.types.iter().find_map(|ty| Collated::in_type(element_of(*ty).unwrap_or(*ty)));
+        let mut collations = Vec::new();
         for variable in &program.variables {
             let Declared { ty, domain } = type_of(&variable.ty, &declared, call, host)?;
-            let ty = match variable.ty {
-                _ if let Some(name) = &variable.collation => {
-                    let is_needed = name != DEFAULT && catalog.default_order().is_some();
-                    ty.uncollated().with_collated_texts(is_needed.then(Collated::bytewise))
-                }
-                TypeSource::Like(..) | TypeSource::Column(..) => ty,
-                _ => ty.with_collated_texts(collation),
+            let mut declaration = Declared { ty, domain };
+            let collation =
+                collation_of(variable, &declaration, (&declared, &collations), call, host);
+            declaration.ty = match variable.collation {
+                Some(_) => ty.uncollated(),
+                None => ty.with_collated_texts(collation.typed()),
             };
-            declared.push(Declared { ty, domain });
+            declared.push(declaration);
+            collations.push(collation);
         }
+        program.collations = collations;
         let result = Declared::of(def.result, call.result, catalog);
         let plans = Plans::new(&program);
         let is_plain = program

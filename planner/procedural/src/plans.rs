@@ -13,6 +13,7 @@ use quorate_commands::{Statement, StatementKind, parse};
 use quorate_rows::plan::{Variants, simplify};
 use quorate_rows::statistics::Basis;
 use quorate_rows::{Demands, Scalar};
+use quorate_types::collation::CollationId;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::Lease;
@@ -46,6 +47,10 @@ impl Variables for Visible<'_> {
 
     fn type_of(&self, variable: usize) -> PgType {
         self.values[variable].ty
+    }
+
+    fn collation_of(&self, variable: usize) -> CollationId {
+        self.program.collations.get(variable).copied().unwrap_or_default()
     }
 
     fn precedence(&self) -> Precedence {

@@ -21,6 +21,8 @@ pub(crate) type Scope = Option<usize>;
 pub(crate) struct Program {
     /// The variables. The first ones are the routine's arguments of all modes.
     pub variables: Vec<Variable>,
+    /// The collation of each variable.
+    pub collations: Vec<quorate_types::collation::CollationId>,
     pub names: Vec<Name>,
     pub queries: Vec<Query>,
     pub code: Vec<Instruction>,

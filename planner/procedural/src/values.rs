@@ -2,6 +2,7 @@
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::simple::composite::RowDef;
 use quorate_types::{PgType, RowType};
 
 #[derive(Debug, Clone)]
@@ -24,7 +25,9 @@ pub(crate) type Typed = (Datum<'static>, PgType);
 /// The type of a record with these columns.
 pub(crate) fn record_of(columns: &[quorate_bind::tree::OutColumn]) -> SqlResult<RowType> {
     let fields: Vec<_> = columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-    RowType::check(&fields).map(|()| RowType::anonymous(fields))
+    RowType::check(&fields)?;
+    let collations = columns.iter().map(|column| column.collation.bytewise());
+    Ok(RowType::of(RowDef::anonymous(fields).with_collations(collations)))
 }
 
 /// The place and the type of a field in a record of some name.

@@ -13,6 +13,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
 use quorate_types::relations::Named;
+use quorate_types::simple::composite::RowDef;
 use quorate_types::simple::object_ids::{bytes_of, written_oid};
 use quorate_types::text::from_text;
 use quorate_types::{Element, PgType, RowType};
@@ -74,7 +75,8 @@ impl ObjectNames {
         }
         if let Some(row) = RowType::in_type(ty) {
             let as_text = |(at, _)| (format!("text{at}"), PgType::Text);
-            let (texts, _lease) = RowType::leased(row.types().enumerate().map(as_text).collect());
+            let fields = row.types().enumerate().map(as_text).collect();
+            let (texts, _lease) = RowType::leased(RowDef::anonymous(fields));
             let mut fields = texts.unpack(from_text(text, texts.ty())?.bytes()?)?;
             fields.iter_mut().zip(row.types()).try_for_each(|(field, ty)| self.read(field, ty))?;
             return Ok(row.pack(&fields)?.into());

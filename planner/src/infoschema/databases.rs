@@ -58,7 +58,7 @@ fn add_collation(
     (schema, owner): (u32, u32),
 ) {
     let locale = collation.locale.as_ref();
-    let bytewise = locale.is_none().then_some("C");
+    let bytewise = locale.is_none().then(|| collation.ctype.map_or("C", |ctype| ctype.name()));
     out.add(row! {
         oid: collation.oid(),
         collname: name,

@@ -4,7 +4,7 @@ use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, collation_oid};
 use quorate_catalog::names::objects::TypeName;
 use quorate_catalog::roles::On;
 use quorate_catalog::types::DomainDef;
-use quorate_catalog::{ColumnDef, ColumnId, ObjectId, TypeDef, TypeKind};
+use quorate_catalog::{ColumnDef, ObjectId, TypeDef, TypeKind};
 use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
@@ -113,10 +113,7 @@ pub(super) fn base_type(domain: &DomainDef) -> (u32, i32) {
 pub(super) fn composites<'a>(about: &About<'a>) -> Vec<(&'a TypeDef, Vec<ColumnDef>)> {
     let columns = |def: &'a std::sync::Arc<TypeDef>| {
         let TypeKind::Composite(row_type) = def.kind else { return None };
-        let column = |(id, (name, ty)): (u32, &(String, PgType))| {
-            ColumnDef::of(ColumnId(id), name.clone(), *ty)
-        };
-        Some((&**def, (1..).zip(&row_type.def().fields).map(column).collect()))
+        Some((&**def, ColumnDef::of_fields(&row_type.def())))
     };
     about.types().filter_map(columns).collect()
 }

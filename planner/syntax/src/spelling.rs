@@ -1,7 +1,6 @@
 //! Rewrites syntax that sqlparser lacks into tokens that it accepts. Syntax with no such spelling
 //! is refused by name.
 
-use quorate_types::collation::BYTEWISE;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -136,7 +135,6 @@ pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // Where brackets close that are opened here.
     let mut closed = Vec::new();
-    let collates = keeps_bytewise(&tokens);
     // Where bounds of BETWEEN end.
     let mut ends = Vec::new();
     let mut i = 0;
@@ -174,8 +172,8 @@ pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
             ends.push(i + open_symmetric(&tokens[i..], &mut out)?);
             i += 1;
         } else if is_word(Some(token), "collate") {
-            let (length, is_bytewise) = collation(&tokens[i..])?;
-            out.extend(tokens[i..i + length].iter().filter(|_| collates || !is_bytewise).cloned());
+            let length = collation(&tokens[i..])?;
+            out.extend_from_slice(&tokens[i..i + length]);
             i += length;
         } else if let Some(taken) = clause(&tokens[i..], &mut out)? {
             i += taken;
@@ -491,25 +489,12 @@ fn direction(operator: Option<&TokenWithSpan>) -> Option<&'static str> {
     }
 }
 
-/// Whether a `COLLATE "C"` can change anything. The fields of a composite type have no other
-/// collation, so it is left out there.
-fn keeps_bytewise(tokens: &[TokenWithSpan]) -> bool {
-    let defines = is_word(tokens.first(), "create") || is_word(tokens.first(), "alter");
-    !(defines && is_word(tokens.get(1), "type"))
-}
-
-/// How many tokens `COLLATE` and its name are, and whether it orders by bytes.
-fn collation(tokens: &[TokenWithSpan]) -> SqlResult<(usize, bool)> {
-    let name = |at: usize| match tokens.get(at).map(|t| &t.token) {
-        Some(Token::Word(word)) if word.quote_style.is_some() => Some(word.value.clone()),
-        Some(Token::Word(word)) => Some(word.value.to_lowercase()),
-        _ => None,
-    };
-    let qualified = tokens.get(2).is_some_and(|t| t.token == Token::Period);
-    let (name, length) = match qualified {
-        true => (name(3), 4),
-        false => (name(1), 2),
-    };
-    let name = name.ok_or_else(|| SqlError::syntax("syntax error at or near \"COLLATE\""))?;
-    Ok((length, BYTEWISE.contains(&name.as_str())))
+/// How many tokens `COLLATE` and its name are.
+fn collation(tokens: &[TokenWithSpan]) -> SqlResult<usize> {
+    let is_qualified = tokens.get(2).is_some_and(|t| t.token == Token::Period);
+    let length = if is_qualified { 4 } else { 2 };
+    match tokens.get(length - 1).map(|t| &t.token) {
+        Some(Token::Word(_)) => Ok(length),
+        _ => Err(SqlError::syntax("syntax error at or near \"COLLATE\"")),
+    }
 }

@@ -69,17 +69,6 @@ pub fn is_graph(c: char) -> bool {
     !is_space(c) && !c.is_control() && in_category(&ASSIGNED, c)
 }
 
-/// Every first letter of a word a capital, all others small.
-pub fn initcap(value: &str) -> String {
-    let mut inside = false;
-    let change = |c: char| {
-        let changed = if inside { lower(c) } else { upper(c) };
-        inside = is_alnum(changed);
-        changed
-    };
-    value.chars().map(change).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -91,7 +80,6 @@ mod tests {
         assert_eq!(both('ß'), ('ß', 'ß'));
         assert_eq!(both('ᾳ'), ('ᾼ', 'ᾳ'));
         assert_eq!(both('İ'), ('İ', 'i'));
-        assert_eq!(initcap("élan vital, 3rd ÉTAGE"), "Élan Vital, 3rd Étage");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::{Element, PgType, Simple};
 pub struct Locale {
     /// `LC_COLLATE`
     pub collate: String,
-    /// `LC_CTYPE`, which is only shown.
+    /// `LC_CTYPE`
     pub ctype: String,
     /// `ICU_LOCALE`
     pub icu: Option<String>,

@@ -81,8 +81,7 @@ mod tests {
 
     fn pair() -> PgType {
         let fields = vec![("n".into(), PgType::Int4), ("all".into(), TEXTS)];
-        RowType::of(RowDef { oids: (80_010, 80_011), name: QualifiedName::public("both"), fields })
-            .ty()
+        RowType::of(RowDef::new((80_010, 80_011), QualifiedName::public("both"), fields)).ty()
     }
 
     fn without_accents(text: &[u8]) -> SqlResult<Vec<u8>> {

@@ -22,6 +22,7 @@
 
 pub mod answer;
 pub mod catalog;
+pub mod collations;
 pub mod definitions;
 pub mod example;
 mod grammar;

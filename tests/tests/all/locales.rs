@@ -1,7 +1,7 @@
 //! Databases with a locale.
 
 use quorate_tests::cluster::Demo;
-use quorate_tests::generator::paths;
+use quorate_tests::generator::{collations, paths};
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
 use quorate_tests::{bank, permit, root, slt};
@@ -50,6 +50,47 @@ async fn texts_are_ordered_as_in_postgresql() {
             .expect("the file can be run");
         assert_eq!(outcome.failed, 0, "{}", outcome.report());
     }
+}
+
+/// The rows of a query as texts, or its SQLSTATE.
+async fn answer(client: &Client, sql: &str) -> Result<Vec<String>, String> {
+    let messages = client.simple_query(sql).await.map_err(|error| format!("{:?}", error.code()))?;
+    let row = |message: &SimpleQueryMessage| match message {
+        SimpleQueryMessage::Row(row) => {
+            Some(Vec::from_iter((0..row.len()).map(|at| row.get(at).unwrap_or("NULL"))).join("|"))
+        }
+        _ => None,
+    };
+    Ok(messages.iter().filter_map(row).collect())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_construct_loses_a_collation() {
+    let _permit = permit::busy().await;
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let mut differences = Vec::new();
+    for (seed, options) in [(1, ICU), (2, "TEMPLATE template0 LOCALE 'C.UTF-8'")] {
+        let mut clients = Vec::new();
+        for url in [&*server.url(), demo.url()] {
+            let url = database(url, &format!("collated{seed}"), options).await;
+            let client = bank::connect(&url).await.expect("it answers");
+            client.batch_execute(collations::SETUP).await.expect("it is made");
+            clients.push(client);
+        }
+        let queries = collations::queries(seed, 30);
+        let mut refused = 0;
+        for sql in &queries {
+            let wanted = answer(&clients[0], sql).await;
+            let found = answer(&clients[1], sql).await;
+            refused += usize::from(wanted.is_err());
+            if wanted.is_ok() && found != wanted {
+                differences.push(format!("{options}: {sql}\n  {wanted:?}\n  {found:?}"));
+            }
+        }
+        assert!(refused * 20 < queries.len(), "PostgreSQL refuses {refused} queries");
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

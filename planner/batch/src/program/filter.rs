@@ -16,6 +16,7 @@ use quorate_functions::names::operator_symbol;
 use quorate_functions::registry::{Function, REGISTRY};
 use quorate_functions::resolve;
 use quorate_rows::eval::cast;
+use quorate_types::pattern::ASCII_DIRECTOR;
 use quorate_types::{FormatSettings, PgType, style};
 
 use super::functions;
@@ -202,6 +203,11 @@ impl Encoder<'_> {
         .ok()?;
         let is_common = (NAMES.contains(&name) || !operator_symbol(name).is_empty())
             && std::ptr::eq(REGISTRY.find(name, &types)?, function);
+        let has_director = |arg: &Expr| {
+            let bytes = arg.as_const().and_then(|value| value.bytes().ok());
+            bytes.is_some_and(|bytes| bytes.starts_with(ASCII_DIRECTOR.as_bytes()))
+        };
+        let is_common = is_common && !expr.args.iter().any(has_director);
         let is_typed =
             resolved.args.iter().zip(&types).all(|(wanted, ty)| wanted.arrow() == ty.arrow())
                 && resolved.ret.arrow() == expr.ty.arrow();

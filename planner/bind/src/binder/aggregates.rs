@@ -184,8 +184,9 @@ impl Binder<'_> {
         call: &Call<'_>,
     ) -> SqlResult<Expr> {
         let is_distinct = call.is_distinct;
-        let (args, ty) = self.resolve_aggregate(name, args, call)?;
+        let (mut args, ty) = self.resolve_aggregate(name, args, call)?;
         if is_distinct {
+            args = args.into_iter().map(|arg| self.with_equality(arg)).collect::<SqlResult<_>>()?;
             args.iter().try_for_each(|arg| self.check_equality(arg.ty))?;
         }
         self.register(AggregateCall { name, args, ty, is_distinct, filter, order, fold: None })
@@ -224,7 +225,7 @@ impl Binder<'_> {
             if direct.iter().any(|expr| matches!(expr.ty, PgType::Array(_))) {
                 return Err(SqlError::unsupported("several percentiles of arrays"));
             }
-            value = share(vec![value], |array| {
+            value = share(vec![self.shareable(value)], |array| {
                 let row = self.numbered_row(array.clone())?;
                 let is_null = array[0].clone().is_null();
                 Ok(Expr::new(Kind::Case, row.ty, vec![is_null, Expr::null(row.ty), row]))
@@ -266,7 +267,9 @@ impl Binder<'_> {
         let ty = call.ty;
         self.ordered_aggregate(&mut call)?;
         let result = self.column_of_aggregate(call)?;
-        if result.ty == Expr::null(ty).ty { Ok(result) } else { self.convert(result, ty, false) }
+        let is_typed = result.ty == Expr::null(ty).ty;
+        let result = if is_typed { result } else { self.convert(result, ty, false)? };
+        self.with_equality(result)
     }
 
     fn column_of_aggregate(&mut self, call: AggregateCall) -> SqlResult<Expr> {
@@ -279,9 +282,8 @@ impl Binder<'_> {
         if let Some((col, _)) = known.filter(|_| !parts().any(Expr::is_volatile)) {
             return Ok(self.column(*col));
         }
-        let col = self.new_column(call.name, call.ty);
+        let col = self.result_column(call.name, call.ty, &call.args);
         self.facts[col.index()].level = level;
-        self.facts[col.index()].is_bytewise = call.args.iter().any(|arg| self.is_bytewise(arg));
         self.levels[level].aggregates.push((col, call));
         Ok(self.column(col))
     }

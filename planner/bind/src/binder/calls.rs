@@ -365,7 +365,7 @@ impl Binder<'_> {
                 &Vec::from_iter(args.iter().map(Expr::as_arg)),
             ));
         }
-        let collation = self.shared_collation(args.iter());
+        let collation = self.shared_collation(args.iter()).typed();
         let operands = operands.map(|ty| ty.with_collation(collation));
         let typed = args.into_iter().zip(operands).map(|(arg, ty)| self.convert(arg, ty, false));
         let mut args = typed.collect::<SqlResult<Vec<_>>>()?;
@@ -373,7 +373,7 @@ impl Binder<'_> {
             let left = args.remove(0);
             return self.operator(symbol, left, args.remove(0));
         }
-        share(args.into_iter().map(|arg| self.with_collation_outside(arg)).collect(), |args| {
+        share(args.into_iter().map(|arg| self.shareable(arg)).collect(), |args| {
             let has_null = Expr::any(args.iter().map(|arg| arg.clone().is_null()).collect());
             let best = self.call(symbol, args)?;
             Ok(Expr::new(Kind::Case, best.ty, vec![has_null, Expr::null(best.ty), best]))
@@ -471,17 +471,29 @@ impl Binder<'_> {
 
     /// A call of a scalar function of the registry.
     pub(super) fn call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
-        if let Some(collation) = self.take_collation(name, &mut args)? {
-            let result = self.call(name, args)?;
-            let ty = result.ty.with_collation(Some(collation));
-            return self.convert(result, ty, false);
+        let has_arrays = args.iter().any(|arg| plain_array(arg.ty).is_some());
+        let collation = self.take_collation(name, &mut args)?;
+        self.prepare_search(name, &mut args)?;
+        let result = match self.rules_of_call(name, &args)? {
+            Some(rules) => self.in_case(name, args.remove(0), rules)?,
+            None => self.plain_call(name, args)?,
+        };
+        if collation.is_none() && !has_arrays {
+            return Ok(result);
         }
+        let ty = result.ty.with_collation(collation);
+        let result = self.convert(result, ty, false)?;
+        self.with_equality(result)
+    }
+
+    /// The same, once the collation of the arguments has been dealt with.
+    pub(super) fn plain_call(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<Expr> {
         let args = self.shown_by(name, args)?;
         let (function, mut args, ty) = self.resolve(name, args)?;
         if function.0.overload().is_some_and(|types| types.args.first() == Some(&CONFIG)) {
             self.define_config(&mut args[0])?;
         }
-        if matches!(name, "greatest" | "least") && self.locale.is_some() {
+        if matches!(name, "greatest" | "least") {
             let plain = args[0].ty;
             self.ordered_together(&mut args)?;
             if args[0].ty != plain {
@@ -554,12 +566,14 @@ impl Binder<'_> {
                     || matches!(arg.ty, PgType::Unknown | PgType::Simple(Simple::TsVector))
             });
         self.take_collation(name, &mut args)?;
+        self.prepare_search(name, &mut args)?;
         let mut function = name;
         if !is_of_array && !REGISTRY.named(&as_array).is_empty() {
             (function, args) = ("unnest", vec![self.call(&as_array, args)?]);
         }
         let (function, args, ty) = self.resolve(function, args)?;
-        Ok(SetCall { function: Some(function), args, column: self.new_column(name, ty) })
+        let column = self.result_column(name, ty, &args);
+        Ok(SetCall { function: Some(function), args, column })
     }
 
     /// A set-returning function in a select list.
@@ -607,7 +621,7 @@ impl Binder<'_> {
         let value = args.remove(0);
         let mut ty = resolve::nullif_type(&value.as_arg(), &other.as_arg())?;
         ty = if value.ty.plain() == ty { value.ty } else { ty };
-        share(vec![value], |shared| {
+        share(vec![self.shareable(value)], |shared| {
             let is_equal = self.compare(CompareOp::Eq, shared[0].clone(), other)?;
             let value = self.convert(shared[0].clone(), ty, false)?;
             let null = match self.declared_type(&value) == ty {

@@ -279,11 +279,18 @@ impl Binder<'_> {
 
     pub(super) fn cast_to(&mut self, operand: Expr, target: &ast::DataType) -> SqlResult<Expr> {
         let collation = quorate_types::collation::Collated::in_type(operand.ty);
-        let ty = self.data_type(target)?.with_collation(collation);
+        let domain = self.domain_named(target);
+        let is_bytewise =
+            domain.as_ref().is_some_and(|of| self.context.catalog.bytewise_domain(of).is_some());
+        let ty = self.data_type(target)?.with_collation(collation.filter(|_| !is_bytewise));
         let is_new = operand.ty != ty || operand.kind == Kind::Row;
         let value = self.cast(operand, ty)?;
+        let value = if is_bytewise { value } else { self.with_equality(value)? };
         let value = if is_new { self.with_checked_fields(value)? } else { value };
-        self.domain_named(target).map_or(Ok(value.clone()), |domain| self.in_domain(value, &domain))
+        match domain {
+            Some(domain) => self.in_domain(value, &domain),
+            None => Ok(value),
+        }
     }
 
     pub(super) fn domain_named(&self, ty: &ast::DataType) -> Option<DomainUse> {

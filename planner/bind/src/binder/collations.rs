@@ -1,20 +1,19 @@
-//! Collations. One of a language is a part of an expression's type, and an explicit one is also a
-//! [`Kind::Collate`], which takes precedence over those of columns.
+//! The collations that are parts of types, and `COLLATE`, which takes precedence over them.
 
 use quorate_catalog::collations::{collated, missing};
 use quorate_catalog::roles::{On, Rights};
 use quorate_functions::cast::is_text;
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
-use quorate_types::collation::{BYTEWISE, Collated, Collation};
+use quorate_types::collation::{Bytewise, Collated, Collation, CollationId, Derived, Origin};
 use quorate_types::error::{SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use sqlparser::ast;
 
-use super::locale::IMPLICIT_BYTEWISE;
+use super::derivation::{mismatch, with_collation};
 use super::{Binder, error};
 use crate::places::name_parts;
-use crate::tree::{Expr, Kind};
+use crate::tree::Expr;
 
 impl Binder<'_> {
     /// A statement that writes a collation's schema needs `USAGE` on it, and finds none of another.
@@ -52,57 +51,56 @@ impl Binder<'_> {
             ty => collated(ty, collation.as_ref())?,
         };
         let value = self.convert(value, ty, false)?;
-        Ok(Expr::new(Kind::Collate(parts[parts.len() - 1].clone()), value.ty, vec![value]))
-    }
-
-    /// The explicit collation of a text, which functions of texts pass on.
-    #[recursive::recursive]
-    pub(super) fn collation_of(&self, expr: &Expr) -> Option<String> {
-        match &expr.kind {
-            _ if !is_text(expr.ty) => None,
-            Kind::Collate(name) => (name != IMPLICIT_BYTEWISE).then(|| name.clone()),
-            Kind::Subquery(subquery) => self.collation_of(&subquery.value),
-            _ => expr.args.iter().find_map(|arg| self.collation_of(arg)),
-        }
+        let collation = match (collation, Bytewise::named(full.local())) {
+            (Some(collation), _) => CollationId::Typed(Collated::of(PgType::Text, &collation)),
+            (None, bytewise) => bytewise.map_or(CollationId::Default, CollationId::Bytewise),
+        };
+        self.has_explicit_collation = true;
+        Ok(with_collation(value, Derived::new(collation, Origin::Explicit)))
     }
 
     /// If some values have an explicit collation, takes the collations of columns from the others.
     pub(super) fn prefer_explicit(&mut self, values: &mut [Expr]) -> SqlResult<()> {
-        let names = Vec::from_iter(values.iter().map(|value| self.collation_of(value)));
-        let Some(first) = names.iter().flatten().next() else { return Ok(()) };
-        let is_bytewise = |name: &str| BYTEWISE.contains(&name);
-        let differs =
-            |other: &&String| *other != first && !(is_bytewise(other) && is_bytewise(first));
-        if let Some(other) = names.iter().flatten().find(differs) {
-            let message = format!(
-                "collation mismatch between explicit collations \"{first}\" and \"{other}\""
-            );
-            return error(SqlState::COLLATION_MISMATCH, message);
+        if !self.has_explicit_collation || values.len() < 2 {
+            return Ok(());
         }
-        for (value, _) in values.iter_mut().zip(&names).filter(|(_, name)| name.is_none()) {
-            let ty = value.ty.uncollated();
-            *value = self.convert(std::mem::take(value), ty, false)?;
+        let common = self.common_collation(&*values);
+        if common.origin != Origin::Explicit {
+            return Ok(());
+        }
+        // Earlier releases stored definitions that mix "C" and "POSIX".
+        let is_tolerated = |rival: &CollationId| {
+            self.reader.depth > 0 && rival.typed().or(common.collation.typed()).is_none()
+        };
+        if let Some(rival) = common.rival.filter(|rival| !is_tolerated(rival)) {
+            return Err(mismatch(common, rival));
+        }
+        for value in values {
+            if self.collation_of(value).origin != Origin::Explicit {
+                let ty = plain_array(value.ty).unwrap_or(value.ty.uncollated());
+                *value = self.convert(std::mem::take(value), ty, false)?;
+            }
         }
         Ok(())
     }
 
     /// The collation in which a routine compares texts: the explicit one of its arguments, or else
     /// the one that those with a collation share.
-    pub(super) fn shared_collation<'e>(
-        &self,
-        args: impl Iterator<Item = &'e Expr>,
-    ) -> Option<Collated> {
-        let (mut shared, mut is_mixed) = (None::<Collated>, false);
-        for arg in args {
-            let text = Collated::in_type(element_of(arg.ty).unwrap_or(arg.ty));
-            let text = text.or_else(|| self.is_bytewise(arg).then(Collated::bytewise));
-            if self.collation_of(arg).is_some() {
-                return text;
-            }
-            is_mixed |= shared.zip(text).is_some_and(|(a, b)| a.collation() != b.collation());
-            shared = shared.or(text);
-        }
-        shared.filter(|_| !is_mixed)
+    pub(super) fn shared_collation<'e>(&self, args: impl Iterator<Item = &'e Expr>) -> CollationId {
+        self.common_collation(args).of_column().collation
+    }
+
+    /// A text in the type of its collation, if that changes which texts are equal.
+    pub(super) fn with_equality(&mut self, value: Expr) -> SqlResult<Expr> {
+        let typed = self.collation_of(&value).of_column().collation.typed();
+        let Some(text) = typed.filter(|text| !text.collation().is_deterministic) else {
+            return Ok(value);
+        };
+        let ty = match value.ty {
+            PgType::Char(_) | PgType::Name => text.with_base(value.ty).ty(),
+            ty => ty.with_collated_texts(Some(text)),
+        };
+        self.convert(value, ty, false)
     }
 
     /// Makes plain texts of the arguments of a function that compares none of them with another.
@@ -112,10 +110,10 @@ impl Binder<'_> {
         name: &str,
         args: &mut [Expr],
     ) -> SqlResult<Option<Collated>> {
+        self.prefer_explicit(args)?;
         if !args.iter().any(|arg| Collated::in_type(arg.ty).is_some()) {
             return Ok(None);
         }
-        self.prefer_explicit(args)?;
         let is_of_arrays =
             name.starts_with("array_") && args.iter().any(|expr| element_of(expr.ty).is_some());
         if is_of_arrays || matches!(name, "greatest" | "least" | "pg_array") {

@@ -7,11 +7,13 @@ use quorate_catalog::{CatalogSnapshot, DomainUse, ObjectId, TableDef, TypeKind, 
 use quorate_functions::cast::string;
 use quorate_syntax::tree;
 use quorate_types::array::element_of;
+use quorate_types::collation::{Derived, Origin};
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 
+use super::derivation::with_collation;
 use super::sharing::share;
 use super::{Binder, Purpose};
 use crate::tree::{Body, Bound, Col, Expr, Kind, Modify, Scope};
@@ -59,6 +61,7 @@ impl Binder<'_> {
             Some(ty) => (operand(Scope::Domain, ty), &domain.name),
             None => (value.clone(), shown),
         };
+        let checked = self.with_collation_of(checked, domain);
         let base = domain.base.as_ref().map(|base| self.domain_conditions(&checked, base, shown));
         let mut all = base.transpose()?.unwrap_or_default();
         all.extend((!domain.nullable).then(|| (shown, "", checked.clone().is_null().negated())));
@@ -74,8 +77,17 @@ impl Binder<'_> {
         Ok(all)
     }
 
+    /// A domain's own collation replaces that of a value.
+    fn with_collation_of(&self, value: Expr, domain: &DomainUse) -> Expr {
+        match self.context.catalog.bytewise_domain(domain) {
+            None => value,
+            bytewise => with_collation(value, Derived::of_bytewise(bytewise, Origin::Implicit)),
+        }
+    }
+
     /// The value, once it has passed the constraints of a domain.
     pub(super) fn in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
+        let value = self.with_collation_of(value, domain);
         let ty = value.ty;
         let operand = Expr::new(Kind::Operand(Scope::Domain, 0), ty, Vec::new());
         let conditions = self.domain_conditions(&operand, domain, &domain.name)?;

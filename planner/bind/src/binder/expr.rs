@@ -163,7 +163,7 @@ impl Binder<'_> {
         let operand = operand
             .map(|expr| self.expr(expr).and_then(|written| self.known(written)))
             .transpose()?;
-        share(operand.into_iter().collect(), |operand| {
+        share(operand.map(|value| self.shareable(value)).into_iter().collect(), |operand| {
             let mut conditions = Vec::new();
             let mut results = vec![Expr::default()];
             for ast::CaseWhen { condition, result } in branches {

@@ -74,7 +74,7 @@ impl Binder<'_> {
         let def = &found.def;
         let catalog = self.context.catalog;
         let parts = def.aggregate.as_ref().ok_or_else(|| SqlError::internal("no aggregate"))?;
-        let collation = self.shared_collation(written.values());
+        let collation = self.shared_collation(written.values()).typed();
         let state = found.type_of(parts.state, catalog)?.without_modifier();
         let state = state.with_collated_texts(collation);
         // A value may become the state, so both must be stored alike.

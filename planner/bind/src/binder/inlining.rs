@@ -2,13 +2,16 @@
 //! constants and find indexes for it.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use quorate_catalog::routines::{Language, RoutineDef, Volatility};
 use quorate_functions::cast::Context;
 use quorate_syntax::{chains, tokens};
+use quorate_types::collation::CollationId;
 use quorate_types::{PgType, RowType};
 
 use super::casts::is_assignable;
+use super::derivation::with_collation;
 use super::variables::{Declared, Precedence, Variables};
 use super::{Binder, Purpose};
 use crate::internal::checked_tokens;
@@ -26,6 +29,7 @@ pub(crate) struct Inputs<'c> {
     pub def: &'c RoutineDef,
     /// The types of the arguments of all modes.
     pub types: &'c [PgType],
+    pub collation: CollationId,
     pub is_resolved: bool,
 }
 
@@ -49,6 +53,10 @@ impl Variables for Inputs<'_> {
         all.filter(|(argument, _)| argument.mode.is_input())
             .nth(variable)
             .map_or(PgType::Unknown, |(_, ty)| *ty)
+    }
+
+    fn collation_of(&self, _variable: usize) -> CollationId {
+        self.collation
     }
 
     fn precedence(&self) -> Precedence {
@@ -76,7 +84,14 @@ pub(super) fn is_strict(part: &Expr) -> bool {
         Kind::Routine(call) => call.def.properties.is_strict,
         kind => {
             part.args.is_empty()
-                || matches!(kind, Kind::Cast { .. } | Kind::Compare(_) | Kind::Not | Kind::Field(_))
+                || matches!(
+                    kind,
+                    Kind::Cast { .. }
+                        | Kind::Collate(_)
+                        | Kind::Compare(_)
+                        | Kind::Not
+                        | Kind::Field(_)
+                )
         }
     }
 }
@@ -113,9 +128,15 @@ impl Binder<'_> {
         let [tokens] = &tokens::split(tokens)[..] else { return None };
         chains::check(tokens).ok()?;
         let tree = quorate_syntax::tree::statement(tokens, &def.body).ok()?;
-        let inputs = Inputs { def, types: &call.types, is_resolved: def.has_resolved_body() };
+        let inputs = Inputs {
+            def,
+            types: &call.types,
+            collation: call.collation,
+            is_resolved: def.has_resolved_body(),
+        };
         let mut binder =
             Binder::new(self.context, Purpose::default(), Vec::new()).with_variables(&inputs);
+        binder.has_earlier_case = self.has_earlier_case;
         binder.inlining = [&self.inlining[..], &[def.id]].concat();
         let body = binder.only_value(&tree).and_then(|value| binder.known(value).ok())?;
         let body =
@@ -156,9 +177,11 @@ impl Binder<'_> {
         self.calls.may_write |= binder.calls.may_write;
         self.calls.configures |= binder.calls.configures;
         // The result of a function has no modifier.
-        match self.declared_type(&body) == call.result {
-            true => Some(body),
-            false => self.cast(body, call.result).ok(),
+        if self.declared_type(&body) != call.result {
+            body = self.cast(body, call.result).ok()?;
         }
+        let uninlined = Kind::Routine(Arc::new(call.clone()));
+        let derived = self.collation_of(&Expr::new(uninlined, call.result, args.to_vec()));
+        Some(if self.collation_of(&body) == derived { body } else { with_collation(body, derived) })
     }
 }

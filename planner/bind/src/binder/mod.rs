@@ -5,6 +5,7 @@
 //!   `from`.
 //! * Expressions: `expr`, `operators`, `calls`, `casts`, `domains`, `literals`, `aggregates`,
 //!   `hypothetical`, `windows`.
+//! * Collations: `derivation`, `collations`, `locale`, `letter_case`.
 //! * Users' routines: `routines`, `overloads`, `inlining`; the names in their bodies: `variables`.
 //! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
 //! * Writes: `modify`, `insert`, `merge`, `triggers`; definitions: `stored`, `partitions`, `notes`.
@@ -16,6 +17,7 @@ mod calls;
 mod casts;
 mod collations;
 mod converted;
+mod derivation;
 mod domains;
 mod expr;
 mod folds;
@@ -25,6 +27,7 @@ mod hypothetical;
 mod inlining;
 mod insert;
 mod items;
+mod letter_case;
 mod literals;
 mod locale;
 mod merge;
@@ -74,7 +77,7 @@ use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::views::{Reads, Uses};
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
-use quorate_types::collation::Collated;
+use quorate_types::collation::{Collated, Derived};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType};
@@ -146,8 +149,8 @@ struct Facts {
     origin: (u32, i16),
     /// For a column that `USING` computes: the columns of the sides that it is computed from.
     merges: Cols,
-    /// Whether its texts are ordered by their bytes although the database has a locale.
-    is_bytewise: bool,
+    /// The collation of its texts.
+    collation: Derived,
 }
 
 /// The state of binding one statement.
@@ -156,6 +159,10 @@ pub struct Binder<'a> {
     purpose: Purpose,
     /// The collation that orders texts which have none of their own.
     locale: Option<Collated>,
+    /// Whether a `COLLATE` has been bound.
+    has_explicit_collation: bool,
+    /// Whether the expression has stored values from before collations had case rules.
+    has_earlier_case: bool,
     columns: Vec<ColumnInfo>,
     facts: Vec<Facts>,
     params: Vec<Option<PgType>>,
@@ -223,6 +230,8 @@ impl<'a> Binder<'a> {
             purpose,
             columns: Vec::new(),
             locale: context.catalog.default_order(),
+            has_explicit_collation: false,
+            has_earlier_case: false,
             facts: Vec::new(),
             params: params.into_iter().map(|ty| ty.filter(|ty| *ty != PgType::Unknown)).collect(),
             first_uses: BTreeMap::new(),
@@ -343,7 +352,7 @@ impl<'a> Binder<'a> {
             let facts = expr.as_column().map(|col| &self.facts[col.index()]);
             let (table_oid, column_no) = facts.map_or((0, 0), |facts| facts.origin);
             let column = OutColumn::new(name, self.declared_type(expr));
-            OutColumn { table_oid, column_no, is_bytewise: self.is_bytewise(expr), ..column }
+            OutColumn { table_oid, column_no, collation: self.kept_collation(expr), ..column }
         };
         outputs.iter().map(column).collect()
     }
@@ -437,12 +446,13 @@ impl<'a> Binder<'a> {
             domain: None,
         });
         let level = self.levels.len().saturating_sub(1);
+        let collation = self.result_collation(ty, &[]);
         self.facts.push(Facts {
             level,
             declared: ty.without_modifier(),
             origin: (0, 0),
             merges: Cols::new(),
-            is_bytewise: false,
+            collation,
         });
         col
     }
@@ -453,9 +463,16 @@ impl<'a> Binder<'a> {
         let origin = expr.as_column().map_or((0, 0), |col| self.facts[col.index()].origin);
         let declared = self.declared_type(expr);
         self.columns[col.index()].domain = self.domain_of(expr);
-        self.facts[col.index()].is_bytewise = self.is_bytewise(expr);
+        self.facts[col.index()].collation = self.collation_of(expr).of_column();
         let facts = &mut self.facts[col.index()];
         (facts.declared, facts.origin) = (declared, origin);
+        col
+    }
+
+    /// A new column for the result of a function of some operands.
+    fn result_column(&mut self, name: &str, ty: PgType, operands: &[Expr]) -> Col {
+        let col = self.new_column(name, ty);
+        self.facts[col.index()].collation = self.result_collation(ty, operands);
         col
     }
 

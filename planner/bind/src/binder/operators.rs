@@ -157,6 +157,7 @@ impl Binder<'_> {
     /// A binary operator, by its symbol.
     pub(super) fn operator(&mut self, symbol: &str, left: Expr, right: Expr) -> SqlResult<Expr> {
         if let Some(op) = comparison(symbol) {
+            self.needed_collation([&left, &right], "string comparison")?;
             return self.compare(op, left, right);
         }
         self.require_operator(symbol, [left.ty, right.ty]);
@@ -201,6 +202,7 @@ impl Binder<'_> {
         let mut both = [value, pattern];
         self.prefer_explicit(&mut both)?;
         super::collations::check_deterministic(both.each_ref())?;
+        let collation = self.needed_collation(&both, "a pattern")?;
         let [value, pattern] = both;
         let ignores_case = symbol.ends_with('*') || value.ty == CITEXT;
         // The blanks at the end of a `char(n)` count in the value, but not in the pattern.
@@ -213,9 +215,10 @@ impl Binder<'_> {
             return self.call(if ignores_case { "pg_imatch" } else { "pg_match" }, args);
         }
         if ignores_case {
+            let rules = self.case_rules(collation);
             args = args
                 .into_iter()
-                .map(|expr| self.call("lower", vec![expr]))
+                .map(|expr| self.in_case("lower", expr, rules))
                 .collect::<SqlResult<_>>()?;
         }
         self.call("like", args)
@@ -271,7 +274,7 @@ impl Binder<'_> {
         let strict =
             if matches!(op, CompareOp::Lt | CompareOp::Le) { CompareOp::Lt } else { CompareOp::Gt };
         let count = left.len();
-        let fields = left.into_iter().chain(right).map(|field| self.with_collation_outside(field));
+        let fields = left.into_iter().chain(right).map(|field| self.shareable(field));
         share(fields.collect(), |all| {
             let mut pair =
                 |op, at: usize| self.compare(op, all[at].clone(), all[count + at].clone());
@@ -434,7 +437,7 @@ impl Binder<'_> {
             let value = self.expr(value)?;
             let low = self.expr(low)?;
             let high = self.expr(high)?;
-            return share(vec![self.with_collation_outside(value)], |shared| {
+            return share(vec![self.shareable(value)], |shared| {
                 let above = self.compare(CompareOp::Ge, shared[0].clone(), low)?;
                 Ok(Expr::all(vec![above, self.compare(CompareOp::Le, shared[0].clone(), high)?]))
             });
@@ -446,8 +449,9 @@ impl Binder<'_> {
 
     fn in_list(&mut self, value: &ast::Expr, list: &[ast::Expr]) -> SqlResult<Expr> {
         let value = match self.side(value)? {
-            Side::Value(value) => value,
+            Side::Value(value) => self.shareable(value),
             Side::Fields(fields) => {
+                let fields = fields.into_iter().map(|field| self.shareable(field)).collect();
                 return share(fields, |fields| {
                     let equal = |item| match self.side(item)? {
                         Side::Fields(others) => {
@@ -528,7 +532,8 @@ impl Binder<'_> {
         let Some(op) = comparison(symbol) else {
             return self.quantified_elements(value, symbol, array, is_all);
         };
-        let [value, wanted] = self.comparable(symbol, value, Expr::null(element))?;
+        let stand_in = self.as_element_of(Expr::null(element), &array);
+        let [value, wanted] = self.comparable(symbol, value, stand_in)?;
         if op == if is_all { CompareOp::Ne } else { CompareOp::Eq }
             && let Some(items) = listed_items(&array)
         {
@@ -568,8 +573,9 @@ impl Binder<'_> {
             _ => array,
         };
         let ty = element_of(array.ty).unwrap_or(PgType::Text);
-        share(vec![self.with_collation_outside(value)], |value| {
+        share(vec![self.shareable(value)], |value| {
             let element = Expr::new(Kind::Operand(Scope::Element, 0), ty, Vec::new());
+            let element = self.as_element_of(element, &array);
             let test = self.operator(symbol, value[0].clone(), element)?;
             check_boolean(&test)?;
             Ok(negated_if(is_all, Expr::test(Kind::SomeElement, [array, negated_if(is_all, test)])))

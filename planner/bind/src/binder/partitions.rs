@@ -30,7 +30,9 @@ impl Binder<'_> {
             let key = |sql: &String| {
                 let place = "partition key expressions";
                 let item = self.row_item(def, row);
-                self.fixed_expr((sql, place), item, Self::declared_value)
+                self.as_computed_in(by.computed_in, |binder| {
+                    binder.fixed_expr((sql, place), item, Self::declared_value)
+                })
             };
             let keys: Vec<Expr> = by.keys.iter().map(key).collect::<SqlResult<_>>()?;
             let needs_of_keys = self.accesses.len();

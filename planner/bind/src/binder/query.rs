@@ -265,9 +265,8 @@ impl Binder<'_> {
             .collect();
         let domain = self.shared_domain(&values);
         let (values, ty) = self.unify(what, values)?;
-        let col = self.new_column(&name, ty);
+        let col = self.result_column(&name, ty, &values);
         self.columns[col.index()].domain = domain;
-        self.facts[col.index()].is_bytewise = values.iter().any(|value| self.is_bytewise(value));
         if declared.iter().all(|known| *known == ty) {
             self.facts[col.index()].declared = ty;
         }
@@ -292,6 +291,10 @@ impl Binder<'_> {
                 self.unified_column(word, first.name, vec![first.expr, second.expr])?;
             if is_distinct || operator != SetOperator::Append {
                 self.check_equality(output.expr.ty)?;
+                let derived = self.common_collation(values.iter());
+                if let Some(rival) = derived.rival.filter(|_| self.reader.depth == 0) {
+                    return Err(super::derivation::mismatch(derived, rival));
+                }
             }
             lists.iter_mut().zip(values).for_each(|(list, value)| list.push(value));
             outputs.push(output);

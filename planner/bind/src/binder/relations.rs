@@ -12,6 +12,7 @@ use quorate_catalog::views::ViewDef;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, SequenceDef, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
 use quorate_syntax::names::folded;
+use quorate_types::collation::{Bytewise, Derived, Origin};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
@@ -303,7 +304,8 @@ impl<'a> Binder<'a> {
                 column.domain.as_ref().and_then(|domain| ObjectId::of_oid(domain.oid));
             let facts = &mut self.facts[col.index()];
             (facts.declared, facts.origin) = (column.ty, (def.id.oid(), def.column_number(column)));
-            facts.is_bytewise = column.is_bytewise();
+            let declared = Derived::of_bytewise(column.bytewise(), Origin::Implicit);
+            facts.collation = facts.collation.merged(declared);
             col
         };
         def.columns.iter().map(column).collect()
@@ -555,12 +557,17 @@ impl<'a> Binder<'a> {
         let class = built_in::relation(&schema, &table.name);
         let oid = class.map_or(0, built_in::Row::oid);
         let is_table = class.is_some_and(|row| row.text("relkind") == "r");
+        // The texts in PostgreSQL's own views come from functions.
+        let is_view = schema == "pg_catalog" && class.is_some() && !is_table;
         let mut item =
             Item { schema: Some(schema), ..Item::new(Some(table.name.clone()), Vec::new()) };
         let mut columns = Vec::new();
         for (place, (name, ty)) in table.columns.iter().enumerate() {
             let col = self.new_column(&format!("{}.{name}", table.name), *ty);
-            self.facts[col.index()].is_bytewise = true;
+            if !is_view {
+                let collation = Derived::of_bytewise(Some(Bytewise::C), Origin::Weak);
+                self.facts[col.index()].collation = collation;
+            }
             item.columns.push(Attribute::new(name, self.column(col)));
             item.primary_key.extend((name == "oid").then_some(col));
             columns.push((place, col));

@@ -233,7 +233,7 @@ impl Binder<'_> {
         let mut types = Vec::new();
         let mut args = Vec::new();
         let collation = self.shared_collation(written.values());
-        let collated = |ty: PgType| ty.with_collated_texts(collation);
+        let collated = |ty: PgType| ty.with_collated_texts(collation.typed());
         for (place, argument) in def.arguments.iter().enumerate() {
             let mut ty = collated(found.type_of(argument.ty, catalog)?);
             let wanted = found.wanted.iter().copied().map(collated);
@@ -260,8 +260,7 @@ impl Binder<'_> {
             listed_type(&def, columns)?.map_or_else(|| found.type_of(def.result, catalog), Ok)?;
         // The routine's compiled body and its cursors outlive the statement.
         types.iter().chain([&result]).for_each(|ty| Lease::forever(*ty));
-        // A result has the collation "C" through the arguments, and not in its type.
-        let result = result.with_collation(collation.filter(|order| !order.is_bytewise()));
-        Ok((RoutineCall::new(def, types.into(), result)?, args))
+        let result = result.with_collated_texts(collation.typed());
+        Ok((RoutineCall { collation, ..RoutineCall::new(def, types.into(), result)? }, args))
     }
 }

@@ -1,6 +1,7 @@
 //! The names that are visible at a place in a query.
 
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
+use quorate_types::simple::composite::RowDef;
 use quorate_types::{PgType, RowType};
 
 use super::items::{Attribute, Item, Level, Place, ambiguous};
@@ -209,15 +210,16 @@ impl Binder<'_> {
             if expr.ty == PgType::Unknown { PgType::Text } else { expr.ty.without_modifier() }
         };
         let types: Vec<_> = fields.iter().map(|(name, value)| (name.clone(), ty(value))).collect();
-        let ty = self.anonymous_type(types)?;
+        let collations = fields.iter().map(|(_, value)| self.kept_collation(value).bytewise());
+        let def = RowDef::anonymous(types).with_collations(collations);
+        let ty = self.leased_type(def)?;
         self.row_of_type(fields, ty, false)
     }
 
-    /// The type of a row without a name.
-    pub(super) fn anonymous_type(&mut self, fields: Vec<(String, PgType)>) -> SqlResult<RowType> {
-        RowType::check(&fields)?;
-        let Some(leases) = &mut self.leases else { return Ok(RowType::anonymous(fields)) };
-        let (row, lease) = RowType::leased(fields);
+    fn leased_type(&mut self, def: RowDef) -> SqlResult<RowType> {
+        RowType::check(&def.fields)?;
+        let Some(leases) = &mut self.leases else { return Ok(RowType::of(def)) };
+        let (row, lease) = RowType::leased(def);
         leases.extend(lease);
         Ok(row)
     }

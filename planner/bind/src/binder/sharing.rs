@@ -43,11 +43,12 @@ fn is_large(value: &Expr) -> bool {
 }
 
 /// A small pure expression is repeated instead, so that it can still match an index.
+pub(super) fn is_repeated(value: &Expr) -> bool {
+    value.ty == PgType::Unknown || !is_large(value) && !value.is_volatile()
+}
+
 fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
-    if value.ty == PgType::Unknown || !is_large(&value) && !value.is_volatile() {
-        return value;
-    }
-    operand_for(value, args)
+    if is_repeated(&value) { value } else { operand_for(value, args) }
 }
 
 /// Adds a value to the arguments of a construct, and returns the operand that reads it. A

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use quorate_catalog::expressions::texts::Role;
+use quorate_catalog::features::Feature;
+use quorate_catalog::meanings::CURRENT;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::{ColumnDef, ColumnId, IndexDef, TableDef};
 use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 use quorate_syntax::tree::expression;
+use quorate_types::collation::CollationId;
 use quorate_types::error::SqlResult;
 use quorate_types::style;
 use sqlparser::ast;
@@ -65,6 +68,20 @@ impl Binder<'_> {
         })
     }
 
+    /// Runs `bind` for an expression whose stored values were computed in a format. It keeps the
+    /// case rules of that format until the upgrade has reviewed it, so all nodes compute it alike.
+    pub(super) fn as_computed_in<T>(
+        &mut self,
+        format: u32,
+        bind: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let is_earlier = !Feature::CaseRules.is_in(format);
+        let before = std::mem::replace(&mut self.has_earlier_case, is_earlier);
+        let bound = bind(self);
+        self.has_earlier_case = before;
+        bound
+    }
+
     /// The value of a column for which a statement gives none.
     pub(super) fn default_of(&mut self, column: &ColumnDef) -> SqlResult<Expr> {
         let Some(default) = &column.default else { return Ok(Expr::null(column.ty)) };
@@ -114,7 +131,10 @@ impl Binder<'_> {
 
     fn index_part(&mut self, def: &TableDef, row: &[Col], part: &ColumnDef) -> SqlResult<Expr> {
         let sql = (part.generated.as_deref().unwrap_or("NULL"), "index expressions");
-        self.fixed_expr(sql, self.row_item(def, row), |binder, expr| binder.value_for(expr, part))
+        let item = self.row_item(def, row);
+        self.as_computed_in(part.computed_in, |binder| {
+            binder.fixed_expr(sql, item, |binder, expr| binder.value_for(expr, part))
+        })
     }
 
     /// The expressions of a table's indexes as a query would write them. An index whose entries may
@@ -131,7 +151,7 @@ impl Binder<'_> {
             let bound = self.index_part(def, row, part).ok();
             let bound = bound.filter(|value| def.resolved || !may_have_differed(value));
             let sql = part.generated.as_deref().unwrap_or_default();
-            let changed = self.context.catalog.changed_since(part.computed_in, sql);
+            let changed = self.context.catalog.changed_since(part.computed_in, def, sql);
             let bound = bound.filter(|_| changed.is_none());
             parts.extend(bound.map(|value| (part.id, as_seen_with(value, &style::current()))));
         }
@@ -159,10 +179,10 @@ impl Binder<'_> {
             if let Some(sql) = &column.generated {
                 let item = self.row_item(def, &row);
                 let value = |binder: &mut Self, expr: &ast::Expr| binder.value_for(expr, column);
-                generated.push((
-                    place,
-                    self.fixed_expr((sql, "column generation expressions"), item, value)?,
-                ));
+                let value = self.as_computed_in(column.computed_in, |binder| {
+                    binder.fixed_expr((sql, "column generation expressions"), item, value)
+                });
+                generated.push((place, value?));
             }
             let Some(domain) = &column.domain else { continue };
             let value = self.column(row[place]);
@@ -251,13 +271,28 @@ impl Binder<'_> {
     ) -> SqlResult<Definition<(Vec<Col>, Vec<Expr>)>> {
         let row = self.row_columns(def, def.name.local());
         let value = |(sql, column): &(&str, Option<&ColumnDef>)| {
-            self.fixed_expr((sql, place), self.row_item(def, &row), |binder, expr| match column {
-                Some(column) => binder.value_for(expr, column),
-                None => binder.declared_value(expr),
+            let computed = column.filter(|column| column.generated.is_some());
+            let item = self.row_item(def, &row);
+            self.as_computed_in(computed.map_or(CURRENT, |column| column.computed_in), |binder| {
+                binder.fixed_expr((sql, place), item, |binder, expr| match column {
+                    Some(column) => binder.value_for(expr, column),
+                    None => binder.declared_value(expr),
+                })
             })
         };
         let values = exprs.iter().map(value).collect::<SqlResult<_>>()?;
         Ok(self.definition((row, values)))
+    }
+
+    /// The collation of an expression over a row of a table.
+    pub fn collation_over_row(
+        mut self,
+        def: &TableDef,
+        sql: (&str, &'static str),
+    ) -> SqlResult<CollationId> {
+        let row = self.row_columns(def, def.name.local());
+        let value = self.fixed_expr(sql, self.row_item(def, &row), Self::declared_value)?;
+        Ok(self.collation_of(&value).collation)
     }
 
     /// Binds an expression that is to be stored, and tells what its text refers to.

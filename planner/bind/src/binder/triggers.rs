@@ -16,7 +16,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use super::items::{Attribute, Item};
 use super::{Binder, error};
 use crate::tree::{
-    BoundTrigger, Col, Effect, Expr, Modify, Op, Rel, RoutineCall, TransitionTable, Trigger,
+    BoundTrigger, Col, Effect, Expr, Kind, Modify, Op, Rel, RoutineCall, TransitionTable, Trigger,
     Triggers,
 };
 
@@ -101,8 +101,9 @@ impl Binder<'_> {
             .find(|table| table.name == name)?;
         let mut columns = Vec::new();
         let mut attributes = Vec::new();
-        for (column, ty) in &table.row.def().fields {
-            let col = self.new_column(&format!("{name}.{column}"), *ty);
+        for (place, (column, ty)) in table.row.def().fields.iter().enumerate() {
+            let field = Expr::new(Kind::Field(place), *ty, vec![Expr::null(table.row.ty())]);
+            let col = self.result_column(&format!("{name}.{column}"), *ty, &[field]);
             columns.push(col);
             attributes.push(Attribute::new(column, self.column(col)));
         }

@@ -8,6 +8,7 @@ use quorate_catalog::routines::RoutineType;
 use quorate_catalog::{CatalogSnapshot, DomainUse};
 use quorate_functions::cast::Context;
 use quorate_syntax::offsets::byte_at;
+use quorate_types::collation::CollationId;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
@@ -25,6 +26,11 @@ pub trait Variables {
 
     /// The variable's current type; `unknown` for a record without a value.
     fn type_of(&self, variable: usize) -> PgType;
+
+    /// The variable's collation, as far as its type does not have it.
+    fn collation_of(&self, _variable: usize) -> CollationId {
+        CollationId::Default
+    }
 
     /// What a name means that is also a column's.
     fn precedence(&self) -> Precedence;

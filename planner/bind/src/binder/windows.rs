@@ -282,7 +282,8 @@ impl Binder<'_> {
         let call =
             WindowCall { function, args, ty, is_distinct, ignores_nulls, filter, frame, fold };
         let value = self.column_of_window(name, window, call);
-        if ty == result { Ok(value) } else { self.convert(value, result, false) }
+        let value = if ty == result { value } else { self.convert(value, result, false)? };
+        self.with_equality(value)
     }
 
     fn column_of_window(&mut self, name: &str, window: Window, call: WindowCall) -> Expr {
@@ -292,8 +293,7 @@ impl Binder<'_> {
         {
             return self.column(col);
         }
-        let col = self.new_column(name, call.ty);
-        self.facts[col.index()].is_bytewise = call.args.iter().any(|arg| self.is_bytewise(arg));
+        let col = self.result_column(name, call.ty, &call.args);
         self.level().windows.push((col, window, call));
         self.column(col)
     }

@@ -285,7 +285,7 @@ impl Binder<'_> {
                 let overall = self.unified_column("UNION", String::new(), both)?.1.expr;
                 let ty = self.declared_type(&overall);
                 if ty != column.expr.ty {
-                    let col = self.new_column(&column.name, ty);
+                    let col = self.result_column(&column.name, ty, std::slice::from_ref(&overall));
                     (column.expr, has_widened) = (self.column(col), true);
                 }
             }

@@ -28,7 +28,8 @@ impl Resolver<'_> {
     /// Those of binding its statements; `0A000` for a command.
     pub fn body(&self, def: &RoutineDef) -> SqlResult<String> {
         let types = self.types_of(def)?;
-        let inputs = Inputs { def, types: &types, is_resolved: false };
+        let inputs =
+            Inputs { def, types: &types, collation: Default::default(), is_resolved: false };
         let resolver = Resolver { variables: Some(&inputs), ..*self };
         let statements = def.statements().into_iter().map(|sql| resolver.statement(sql));
         Ok(statements.collect::<SqlResult<Vec<_>>>()?.join(";\n"))
@@ -37,7 +38,8 @@ impl Resolver<'_> {
     /// The tables whose primary key lets a resolved body read columns that it does not group by.
     pub fn grouping_keys(&self, def: &RoutineDef) -> Vec<ObjectId> {
         let Ok(types) = self.types_of(def) else { return Vec::new() };
-        let inputs = Inputs { def, types: &types, is_resolved: true };
+        let inputs =
+            Inputs { def, types: &types, collation: Default::default(), is_resolved: true };
         let resolver = Resolver { variables: Some(&inputs), ..*self };
         let uses = def.statements().into_iter().filter_map(|sql| {
             resolver.later(|binder| Ok(binder.noted_query(&*tree::query(sql)?)?.2))

@@ -230,7 +230,8 @@ impl Resolver<'_> {
     /// Qualifies the operators of a statement in the stored body of a routine.
     pub fn operators_of_statement(&self, def: &RoutineDef, statement: &mut ast::Statement) {
         let Ok(types) = self.types_of(def) else { return };
-        let inputs = Inputs { def, types: &types, is_resolved: true };
+        let inputs =
+            Inputs { def, types: &types, collation: Default::default(), is_resolved: true };
         let resolver = Resolver { variables: Some(&inputs), ..*self };
         if let Some((notes, _)) = resolver.later(|binder| binder.noted_statement(statement)) {
             self.qualify_operators(statement, &notes);

@@ -7,6 +7,7 @@ use quorate_catalog::routines::{self, RoutineDef};
 use quorate_functions::call::Arg;
 use quorate_functions::registry::{self, Code, Volatility};
 use quorate_functions::session::SessionValue;
+use quorate_types::collation::{CollationId, Derived};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::pseudo::Pseudo;
@@ -66,8 +67,8 @@ pub enum Kind {
         /// An explicit cast truncates where an assignment fails.
         is_explicit: bool,
     },
-    /// The argument, with the name of an explicit collation.
-    Collate(String),
+    /// The argument, with a collation that does not follow from it.
+    Collate(Derived),
     /// A comparison of two arguments whose types have a comparator.
     Compare(CompareOp),
     /// `IS NOT DISTINCT FROM`, with arguments as for a comparison.
@@ -159,6 +160,8 @@ pub struct RoutineCall {
     pub types: Arc<[PgType]>,
     /// The type of the result, or of each of its rows.
     pub result: PgType,
+    /// The collation of the arguments, which the texts in the body have.
+    pub collation: CollationId,
     /// For a trigger's function: the relations of `REFERENCING`.
     pub transition_tables: Vec<super::TransitionTable>,
     /// The statement calls `set_config` before, so the call must stay in its place.
@@ -192,6 +195,7 @@ impl RoutineCall {
         Ok(Self {
             result: if is_row { RowType::anonymous(fields).ty() } else { declared },
             transition_tables: Vec::new(),
+            collation: CollationId::Default,
             follows_setting: false,
             def,
             types,

@@ -8,6 +8,7 @@ use quorate_catalog::views::Reads;
 use quorate_catalog::{IndexId, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;
+use quorate_types::collation::CollationId;
 use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::Lease;
 
@@ -131,8 +132,8 @@ pub struct OutColumn {
     pub table_oid: u32,
     /// Which column of the table, from 1; 0 if it is none.
     pub column_no: i16,
-    /// Whether its texts are ordered by their bytes although the database has a locale.
-    pub is_bytewise: bool,
+    /// The collation of its texts.
+    pub collation: CollationId,
     /// What keeps the type, if it is an anonymous row.
     pub lease: Option<Lease>,
 }
@@ -141,7 +142,8 @@ impl OutColumn {
     /// A column that belongs to no table.
     pub fn new(name: &str, ty: PgType) -> Self {
         let lease = Lease::on(ty);
-        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0, is_bytewise: false, lease }
+        let collation = CollationId::Default;
+        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0, collation, lease }
     }
 }
 

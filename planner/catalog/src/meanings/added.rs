@@ -83,6 +83,7 @@ const NAMES: &[(Feature, &str)] = &[
          l2_norm pg_hamming pg_jaccard subvector vector_add vector_concat \
          vector_l2_squared_distance vector_mul vector_negative_inner_product vector_sub",
     ),
+    (Feature::CaseRules, "pg_ascii_pattern pg_initcap pg_lower pg_upper"),
 ];
 
 /// The feature that came with a built-in name; `None` for an older name, or one that is not built

@@ -8,14 +8,18 @@
 pub mod added;
 
 use quorate_proto::Feature;
+use quorate_types::array::element_of;
+use quorate_types::collation::CaseRules;
+use quorate_types::{PgType, RowType};
 
 use self::added::may_call;
+use crate::expressions::columns_of;
 use crate::routines::RoutineDef;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
 /// A feature whose nodes all compute as this release does. A new entry raises it.
-pub const NEWEST: Feature = Feature::Meanings;
+pub const NEWEST: Feature = Feature::CaseRules;
 
 /// The format that a new expression records.
 pub const CURRENT: u32 = NEWEST.format();
@@ -27,12 +31,38 @@ pub struct Change {
     pub format: u32,
     /// An expression that is concerned has one of these functions, operators or types.
     pub words: &'static [&'static str],
+    /// Whether only texts are concerned whose collation has case rules of its own.
+    pub needs_collation: bool,
 }
 
 /// All changes. The changelog explains each word.
 pub const CHANGES: &[Change] = &[
-    Change { format: 27, words: &["ts_rank", "keyvalue"] },
-    Change { format: 29, words: &["to_char", "to_date", "to_number", "to_timestamp"] },
+    Change { format: 27, words: &["ts_rank", "keyvalue"], needs_collation: false },
+    Change {
+        format: 29,
+        words: &["to_char", "to_date", "to_number", "to_timestamp"],
+        needs_collation: false,
+    },
+    Change {
+        format: Feature::CaseRules.format(),
+        words: &[
+            "lower",
+            "upper",
+            "initcap",
+            "ilike",
+            "similar",
+            "substring",
+            "~",
+            "regexp_count",
+            "regexp_instr",
+            "regexp_like",
+            "regexp_match",
+            "regexp_replace",
+            "regexp_split_to_array",
+            "regexp_substr",
+        ],
+        needs_collation: true,
+    },
 ];
 
 /// Whether a text in small letters has a name or an operator that is not part of a longer one.
@@ -47,20 +77,46 @@ fn has_word(text: &str, word: &str) -> bool {
     })
 }
 
-/// A word of a text whose meaning has changed since a format.
+/// A word of a text whose meaning has changed since a format, under every collation.
 pub fn changed_word(format: u32, sql: &str) -> Option<&'static str> {
+    changed_word_under(false, format, sql)
+}
+
+/// The same, or also under a collation with case rules of its own.
+fn changed_word_under(has_collation: bool, format: u32, sql: &str) -> Option<&'static str> {
     let text = sql.to_lowercase();
+    let has_collation = has_collation || has_word(&text, "collate");
     let changes = CHANGES.iter().filter(|change| format < change.format);
+    let changes = changes.filter(|change| has_collation || !change.needs_collation);
     changes.flat_map(|change| change.words).copied().find(|word| has_word(&text, word))
 }
 
 impl CatalogSnapshot {
-    /// A word whose meaning has changed since a format, in a stored expression or in a routine that
-    /// it may call.
-    pub fn changed_since(&self, format: u32, sql: &str) -> Option<String> {
+    /// Whether a text in an expression over a table may have other case rules than Unicode's.
+    fn may_have_collation(&self, table: &TableDef, sql: &str) -> bool {
+        let is_special = |ty: PgType| {
+            let ty = element_of(ty).unwrap_or(ty);
+            ty == PgType::Name || ty != ty.uncollated() || RowType::in_type(ty).is_some()
+        };
+        let names = columns_of(sql);
+        let mut columns = names.iter().filter_map(|name| table.column_named(name));
+        let mut types = self.named_in(sql).into_iter().filter_map(|id| self.type_by_id(id));
+        let text = sql.to_lowercase();
+        CaseRules::of_database(self.locale()) != CaseRules::Unicode
+            || columns.any(|column| column.is_bytewise() || is_special(column.ty))
+            || types.any(|def| def.recorded_collation().is_some() || is_special(def.ty()))
+            || has_word(&text, "collate")
+            || text.contains("::name")
+    }
+
+    /// A word whose meaning has changed since a format, in a stored expression of a table or in a
+    /// routine that it may call.
+    pub fn changed_since(&self, format: u32, table: &TableDef, sql: &str) -> Option<String> {
         if format >= CURRENT {
             return None;
-        } else if let Some(word) = changed_word(format, sql) {
+        }
+        let has_collation = self.may_have_collation(table, sql);
+        if let Some(word) = changed_word_under(has_collation, format, sql) {
             return Some(word.to_owned());
         }
         let named = self.named_in(sql);
@@ -72,7 +128,7 @@ impl CatalogSnapshot {
             let text = Vec::from_iter(caller.defaults().chain([&*caller.body])).join(" ");
             let calls = |def: &&&RoutineDef| may_call(&text, def.name.local());
             let taken_over = hidden.iter().find(calls).map(|def| def.name.local());
-            if let Some(word) = changed_word(format, &text).or(taken_over) {
+            if let Some(word) = changed_word_under(has_collation, format, &text).or(taken_over) {
                 return Some(word.to_owned());
             }
             let text = text.to_lowercase();

@@ -13,7 +13,7 @@ use sqlparser::ast::{ArrayElemTypeDef, DataType};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
 use crate::built_in::{PG_PROC, PG_TYPE, Row, catalog_first};
-use crate::ids::{ColumnId, ObjectId};
+use crate::ids::ObjectId;
 use crate::names::Names;
 use crate::names::objects::Objects;
 use crate::names::syntax::object_name;
@@ -382,11 +382,7 @@ impl CatalogSnapshot {
     pub fn column_of(&self, relation: &QualifiedName, name: &str) -> SqlResult<ColumnDef> {
         let columns = match (self.id_of_relation(relation), self.row_type(relation)) {
             (Some(id), _) => self.columns_by_id(id),
-            (_, Some(row)) => {
-                let field =
-                    |(name, ty): &(String, PgType)| ColumnDef::of(ColumnId(0), name.clone(), *ty);
-                row.def().fields.iter().map(field).collect()
-            }
+            (_, Some(row)) => ColumnDef::of_fields(&row.def()),
             _ => self.expect_table(relation).map(|_| Vec::new())?,
         };
         columns.into_iter().find(|column| column.name == name).ok_or_else(|| {

@@ -10,6 +10,7 @@ use quorate_types::enums::name_domain;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::locale::Locale;
 use quorate_types::names::QualifiedName;
+use quorate_types::simple::composite::RowDef;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::kept_placement::KeptPlacement;
@@ -463,9 +464,9 @@ impl CatalogSnapshot {
             (_, Some(view)) => view.columns.iter().collect(),
             _ => return RowType::in_type(self.user_type(name)?.ty()),
         };
-        Some(RowType::anonymous(
-            columns.iter().map(|column| (column.name.clone(), column.ty)).collect(),
-        ))
+        let fields = columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+        let collations = columns.iter().map(|column| column.bytewise());
+        Some(RowType::of(RowDef::anonymous(fields).with_collations(collations)))
     }
 
     /// A stamp that differs between any two catalogs that a plan can distinguish, since a plan may

@@ -2,6 +2,8 @@
 //! from those of the values.
 
 use quorate_types::PgType;
+use quorate_types::collation::Bytewise;
+use quorate_types::simple::composite::RowDef;
 
 use super::TableDef;
 use super::columns::ColumnDef;
@@ -13,6 +15,21 @@ impl ColumnDef {
     /// Whether the column has declared a collation that orders by bytes.
     pub fn is_bytewise(&self) -> bool {
         self.recorded.collation.is_some()
+    }
+
+    /// That collation.
+    pub fn bytewise(&self) -> Option<Bytewise> {
+        Bytewise::named(self.recorded.collation.as_deref()?)
+    }
+
+    /// The fields of a composite type as columns.
+    pub fn of_fields(row: &RowDef) -> Vec<Self> {
+        let column = |(place, (id, (name, ty))): (usize, (u32, &(String, PgType)))| {
+            let mut column = Self::of(ColumnId(id), name.clone(), *ty);
+            column.recorded.collation = row.collation(place).map(|known| known.name().to_owned());
+            column
+        };
+        (1..).zip(&row.fields).enumerate().map(column).collect()
     }
 }
 

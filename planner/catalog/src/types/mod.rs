@@ -117,9 +117,9 @@ fn array_oid(id: ObjectId) -> u32 {
 }
 
 impl TypeDef {
-    /// A composite type.
-    pub fn of_fields(id: ObjectId, name: &QualifiedName, fields: Vec<(String, PgType)>) -> Self {
-        let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), fields };
+    /// A composite type with the fields of an anonymous one.
+    pub fn of_fields(id: ObjectId, name: &QualifiedName, fields: RowDef) -> Self {
+        let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), ..fields };
         Self { id, name: name.to_owned(), kind: TypeKind::Composite(RowType::of(def)) }
     }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use quorate_types::array::{array_of, element_of};
+use quorate_types::collation::Bytewise;
 use quorate_types::simple::composite::RowDef;
 use quorate_types::{PgType, RowType};
 
@@ -12,6 +13,7 @@ use crate::ids::ObjectId;
 use crate::store::objects::Link;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
+use crate::tables::columns::DomainUse;
 
 /// Marks the oid of the arrays of a table's rows.
 const ARRAY_BIT: u32 = 1 << 28;
@@ -34,11 +36,7 @@ impl TableDef {
         let table = self.before.as_deref().filter(|_| self.is_copied()).unwrap_or(self);
         let fields =
             table.visible_columns().map(|column| (column.name.clone(), column.ty)).collect();
-        RowType::of(RowDef {
-            oids: self.id.row_type_oids(),
-            name: self.name.without_database(),
-            fields,
-        })
+        RowType::of(RowDef::new(self.id.row_type_oids(), self.name.without_database(), fields))
     }
 }
 
@@ -54,6 +52,20 @@ impl CatalogSnapshot {
         let columns = self.linked_tables(Link::StoresRows).flat_map(|table| &table.columns);
         let columns = columns.map(|column| column.ty);
         columns.chain(self.types().map(|def| def.ty()))
+    }
+
+    /// The collation of a domain, if it orders by bytes.
+    pub fn bytewise_domain(&self, domain: &DomainUse) -> Option<Bytewise> {
+        Bytewise::named(&self.type_by_id(ObjectId::of_oid(domain.oid)?)?.recorded_collation()?)
+    }
+
+    /// The collation of a field, if it orders by bytes. The stored type of a table's rows leaves
+    /// that to the table.
+    pub fn bytewise_field(&self, row: RowType, place: usize) -> Option<Bytewise> {
+        let def = row.def();
+        let table = || self.table_by_id(ObjectId::of_oid(def.oids.0)?);
+        def.collation(place)
+            .or_else(|| table()?.column_named(&def.fields.get(place)?.0)?.bytewise())
     }
 
     /// The tables whose rows the values of a type contain.

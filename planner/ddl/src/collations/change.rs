@@ -5,7 +5,7 @@ use quorate_catalog::names::reader::DropOptions;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::PgType;
-use quorate_types::collation::{BYTEWISE, Collated, Collation, language_tag};
+use quorate_types::collation::{BYTEWISE, Bytewise, CaseRules, Collated, Collation, language_tag};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
@@ -67,13 +67,20 @@ impl CollationOp {
 impl NewCollation {
     /// The type `text` with the new collation.
     fn text(&self, catalog: &CatalogSnapshot, name: &QualifiedName) -> SqlResult<Collated> {
-        let (locale, is_deterministic) = match self {
-            Self::Of(locale, is_deterministic) => (locale.clone(), *is_deterministic),
-            Self::Like(other) => catalog
-                .collation(other)?
-                .map_or((None, true), |other| (other.locale, other.is_deterministic)),
+        let name = name.local();
+        let collation = match self {
+            Self::Of(locale, is_deterministic) => {
+                Collation::new(name, locale.as_deref(), *is_deterministic)?
+            }
+            Self::Like(other) => match catalog.collation(other)? {
+                Some(other) => Collation { name: name.to_owned(), ..other },
+                None => {
+                    let ctype = Bytewise::named(other.local());
+                    let ctype = ctype.filter(|ctype| ctype.case_rules() != CaseRules::Ascii);
+                    Collation { ctype, ..Collation::new(name, None, true)? }
+                }
+            },
         };
-        let collation = Collation::new(name.local(), locale.as_deref(), is_deterministic)?;
         check_name(&collation)?;
         Ok(Collated::of(PgType::Text, &collation))
     }

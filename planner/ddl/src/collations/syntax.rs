@@ -1,6 +1,7 @@
 //! `CREATE COLLATION`, `DROP COLLATION`, and `COLLATE` where sqlparser does not read it.
 
 use quorate_catalog::names::reader::{DropOptions, ReadObjects, Reader};
+use quorate_catalog::schemas::PG_CATALOG;
 use quorate_syntax::tokens::is_word;
 use quorate_types::collation::{BYTEWISE, Collation};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -60,7 +61,7 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
         None => invalid("parameter \"locale\" must be specified"),
         Some(locale) if is_icu => Ok(NewCollation::Of(Some(locale.to_owned()), is_deterministic)),
         Some(locale) if is_deterministic && BYTEWISE.contains(&locale) => {
-            Ok(NewCollation::Of(None, true))
+            Ok(NewCollation::Like(QualifiedName::new(PG_CATALOG, locale)))
         }
         Some(locale) => match Collation::of_system(locale).filter(|_| is_deterministic) {
             Some(collation) => Ok(NewCollation::Of(collation.locale, true)),

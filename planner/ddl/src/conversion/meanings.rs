@@ -13,7 +13,7 @@ use super::is_ready;
 pub(crate) fn review(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
     for table in catalog.linked_tables(Link::OlderMeanings).filter(|table| is_ready(table)) {
         let changed_in = |column: &ColumnDef| {
-            catalog.changed_since(column.computed_in, column.generated.as_deref()?)
+            catalog.changed_since(column.computed_in, table, column.generated.as_deref()?)
         };
         let name = table.name.sql();
         let mut new = TableDef::clone(table);
@@ -34,7 +34,7 @@ pub(crate) fn review(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> S
         }
         if let Some(by) = &table.partitioning
             && let Some(word) =
-                by.keys.iter().find_map(|key| catalog.changed_since(by.computed_in, key))
+                by.keys.iter().find_map(|key| catalog.changed_since(by.computed_in, table, key))
         {
             let found = warning(format!("the rows of {name} stay in their partitions"), &word);
             change.notices.push(found.with_hint("UPDATE moves them to those of their new keys."));

@@ -1,13 +1,14 @@
 //! The bounds of partitions as keys.
 
 use quorate_bind::tree::Kind;
+use quorate_catalog::expressions::quoted;
 use quorate_catalog::expressions::texts::Role;
-use quorate_catalog::expressions::{columns_of, quoted};
 use quorate_catalog::partitions::{Bound, Edge};
 use quorate_catalog::{ColumnDef, DefaultExpr, TableDef};
 use quorate_rows::Formula;
 use quorate_syntax::print::literal;
 use quorate_txn::keys::prefix_end;
+use quorate_types::collation::CollationId;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use quorate_types::text::to_text;
@@ -87,9 +88,9 @@ fn bound_types(table: &TableDef, build: &Build<'_>) -> SqlResult<Vec<PgType>> {
         if text != PgType::Text && RowType::in_type(ty).is_some() {
             return Err(SqlError::unsupported("a range of rows in a database with a locale"));
         }
-        let is_bytewise = |name: &String| table.column_named(name).is_some_and(|c| c.is_bytewise());
-        let is_bytewise = key.contains(" COLLATE ") || columns_of(key).iter().any(is_bytewise);
-        Ok(table.bound_type(ty, is_bytewise))
+        let place = Role::PartitionKey.place();
+        let collation = build.plain().collation_over_row(table, (key, place))?;
+        Ok(table.bound_type(ty, collation != CollationId::Default))
     };
     keys.zip(key_types(table, build)?).map(encoded).collect()
 }

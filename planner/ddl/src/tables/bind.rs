@@ -19,6 +19,7 @@ use quorate_proto::Timestamp;
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::value::value_bytes;
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
@@ -112,7 +113,14 @@ fn resolve_expressions(op: &mut DdlOp, table: &TableDef, build: &Build<'_>) -> S
         build.resolve(&mut check.sql, Some(table), &Role::Check)?;
     }
     for key in keys.into_iter().filter(|key| !key.starts_with('"')) {
-        if let Some((column, _)) = build.catalog.idly_collated(table, key)? {
+        // Under a locale, a range of a plain column has the order that the column has declared.
+        let keeps_order = |(column, collation): &(&str, QualifiedName)| {
+            let Some(column) = table.column_named(column) else { return true };
+            let is_bytewise = quorate_catalog::collations::bytewise(collation).is_some();
+            table.bound_type(column.ty, is_bytewise)
+                == table.bound_type(column.ty, column.is_bytewise())
+        };
+        if let Some((column, _)) = build.catalog.idly_collated(table, key)?.filter(keeps_order) {
             *key = quoted(column);
             continue;
         }

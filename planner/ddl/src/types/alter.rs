@@ -1,6 +1,8 @@
 //! `ALTER TYPE` and `ALTER DOMAIN`. A column holds the whole definition of its type, so a type that
 //! changes is written into every table and view that has it.
 
+use quorate_catalog::ColumnDef;
+use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::store::change::changed;
 use quorate_catalog::store::codec;
 use quorate_catalog::types::{DomainDef, undefined_type};
@@ -81,8 +83,12 @@ fn with_fields(
     alteration: &TypeAlteration,
     change: &mut CatalogChange,
 ) -> SqlResult<RowType> {
-    let mut fields: Vec<(String, NewType)> =
-        row.fields.iter().map(|(name, ty)| (name.clone(), NewType::Known(*ty))).collect();
+    let written = |column: ColumnDef| {
+        let mut ty = NewType::Known(column.ty);
+        ty.collate(column.recorded.collation.map(|name| QualifiedName::new(PG_CATALOG, &name)));
+        (column.name, ty)
+    };
+    let mut fields = Vec::from_iter(ColumnDef::of_fields(&row).into_iter().map(written));
     let place = |fields: &[(String, NewType)], name: &str| {
         fields.iter().position(|(known, _)| known == name).ok_or_else(|| {
             let of = def.name.local();
@@ -109,11 +115,11 @@ fn with_fields(
     if let TypeAlteration::RenameField(from, to) = alteration {
         place(&fields, from).map(|at| fields[at].0.clone_from(to))?;
     }
-    let fields = resolved(catalog, &fields)?;
+    let RowDef { fields, collations, .. } = resolved(catalog, &fields)?;
     if fields.iter().any(|(_, ty)| def.is_in(*ty)) {
         return Err(reshaping::contains_itself(&def.name));
     }
-    Ok(RowType::of(RowDef { fields, ..row }))
+    Ok(RowType::of(RowDef { fields, collations, ..row }))
 }
 
 fn with_labels(

@@ -9,8 +9,10 @@ use quorate_catalog::{
     TypeKind,
 };
 use quorate_types::PgType;
+use quorate_types::collation::{BYTEWISE, Bytewise};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
+use quorate_types::simple::composite::RowDef;
 use quorate_types::simple::composite::RowType;
 
 use super::{DropMode, NewKind, TypeOp};
@@ -122,12 +124,17 @@ pub(crate) fn create(
 pub(super) fn resolved(
     catalog: &CatalogSnapshot,
     fields: &[(String, NewType)],
-) -> SqlResult<Vec<(String, PgType)>> {
+) -> SqlResult<RowDef> {
     let mut all: Vec<(String, PgType)> = Vec::with_capacity(fields.len());
     for (name, ty) in fields {
         if all.iter().any(|(known, _)| known == name) {
             let message = format!("column \"{name}\" specified more than once");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let has_language =
+            matches!(ty, NewType::Collated(_, name) if !BYTEWISE.contains(&name.local()));
+        if has_language {
+            return Err(SqlError::unsupported("the collation of a language on a field"));
         }
         let (ty, of) = ty.resolve(catalog)?;
         if of.is_some_and(|of| of.domain().is_some()) {
@@ -136,7 +143,8 @@ pub(super) fn resolved(
         all.push((name.clone(), ty));
     }
     RowType::check(&all)?;
-    Ok(all)
+    let collations = fields.iter().map(|(_, ty)| Bytewise::named(&ty.bytewise_collation()?));
+    Ok(RowDef::anonymous(all).with_collations(collations))
 }
 
 /// `DROP TYPE`, `DROP DOMAIN`

@@ -6,7 +6,6 @@ use quorate_catalog::routines::lookup::WrittenType;
 use quorate_catalog::types::written::written_data_type;
 use quorate_catalog::{DefaultExpr, routines};
 use quorate_syntax::dialect::Postgres;
-use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::spelling;
 use quorate_syntax::tokens::{self, parser_error};
@@ -115,8 +114,9 @@ fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<
             let fields = attributes.iter().map(|attribute| {
                 let ast::UserDefinedTypeCompositeAttributeDef { name, data_type, collation } =
                     attribute;
-                refuse_present(&[(collation.is_some(), "COLLATE on a field")])?;
-                Ok((folded(name), written_data_type(data_type)?))
+                let mut ty = written_data_type(data_type)?;
+                ty.collate(collation.as_ref().map(written_name).transpose()?);
+                Ok((folded(name), ty))
             });
             fields.collect::<SqlResult<_>>().map(NewKind::Composite)
         }
@@ -162,7 +162,10 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 
 fn field_change(r: &mut Reader<'_>) -> SqlResult<FieldChange> {
     let ty = |r: &mut Reader<'_>| match routines::syntax::written_type(r)? {
-        WrittenType::Plain(ty) if ty != PgType::Void.into() => Ok(ty),
+        WrittenType::Plain(mut ty) if ty != PgType::Void.into() => {
+            ty.collate(r.take("collate").then(|| r.object()).transpose()?);
+            Ok(ty)
+        }
         _ => Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, "a field has a pseudo-type")),
     };
     let change = if r.take_all(&["add", "attribute"]) {

@@ -139,7 +139,7 @@ pub(crate) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> 
         let casts = plain_domains(&*quorate_syntax::tree::query(&query.sql)?, build);
         query.domains.iter_mut().zip(casts).for_each(|(known, cast)| *known = known.or(cast));
     }
-    query.bytewise = bound.results.iter().flatten().map(|column| column.is_bytewise).collect();
+    query.collations = bound.results.iter().flatten().map(|column| column.collation).collect();
     query.columns =
         bound.results.into_iter().flatten().map(|column| (column.name, column.ty)).collect();
     if new.kind == RelationKind::Table {

@@ -12,6 +12,7 @@ use quorate_catalog::{
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
 use quorate_types::array::element_of;
+use quorate_types::collation::{Bytewise, CollationId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
@@ -104,7 +105,7 @@ impl NewRelation {
         let columns = self.columns()?;
         let NewQuery { sql, reads, uses, .. } = self.query.clone();
         if self.kind == RelationKind::View {
-            let columns = view_columns(&columns)?;
+            let columns = view_columns(&columns, &self.query.collations)?;
             let mut view =
                 ViewDef { uses, ..ViewDef::of(id.unmarked(), name, columns, sql, reads) };
             self.options.apply(&mut view);
@@ -123,16 +124,15 @@ impl NewRelation {
                 column.ty = NewType::Named { name: def.name.clone(), array: *ty != def.ty() };
             }
         }
-        for (column, is_bytewise) in columns.iter_mut().zip(&self.query.bytewise) {
-            let mut ty = column.ty.resolve(catalog)?.0;
-            if *is_bytewise && ty != ty.uncollated() {
-                // The variable of a routine has "C" in its type.
-                ty = ty.uncollated();
-                column.ty = NewType::Known(ty);
+        for (column, collation) in columns.iter_mut().zip(&self.query.collations) {
+            let ty = column.ty.resolve(catalog)?.0;
+            if element_of(ty).unwrap_or(ty) != PgType::Name {
+                let name = |known: Bytewise| QualifiedName::new(PG_CATALOG, known.name());
+                column.ty.collate(collation.bytewise().map(name));
             }
-            let follows_locale = ty.ordered_by(catalog.default_order()) != ty;
-            let collation = QualifiedName::new(PG_CATALOG, "C");
-            column.ty.collate((*is_bytewise && follows_locale).then_some(collation));
+            if let NewType::Known(ty) = &mut column.ty {
+                *ty = ty.with_collated_texts(collation.typed());
+            }
         }
         let mut table = tables::change::new_table(catalog, &name, &columns, (None, &[]), id)?;
         table.storage_since = now;
@@ -155,7 +155,7 @@ impl NewRelation {
 
     /// `CREATE OR REPLACE VIEW`: columns may be added at the end.
     fn replace(&self, old: &ViewDef, change: &mut CatalogChange) -> SqlResult<()> {
-        let mut columns = view_columns(&self.columns()?)?;
+        let mut columns = view_columns(&self.columns()?, &self.query.collations)?;
         if columns.len() < old.columns.len() {
             return Err(invalid(String::from("cannot drop columns from view")));
         }
@@ -187,7 +187,10 @@ impl NewRelation {
     }
 }
 
-fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
+fn view_columns(
+    columns: &[(String, PgType)],
+    collations: &[CollationId],
+) -> SqlResult<Vec<ColumnDef>> {
     let mut out: Vec<ColumnDef> = Vec::with_capacity(columns.len());
     for (i, (name, ty)) in columns.iter().enumerate() {
         if out.iter().any(|known| known.name == *name) {
@@ -195,7 +198,10 @@ fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
         let id = ColumnId(u32::try_from(i).unwrap_or(u32::MAX).saturating_add(1));
-        out.push(ColumnDef::of(id, name.clone(), *ty));
+        let mut column = ColumnDef::of(id, name.clone(), *ty);
+        let bytewise = collations.get(i).and_then(|collation| collation.bytewise());
+        column.recorded.collation = bytewise.map(|known| known.name().to_owned());
+        out.push(column);
     }
     Ok(out)
 }

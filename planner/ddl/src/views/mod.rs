@@ -24,8 +24,8 @@ pub struct NewQuery {
     pub columns: Vec<(String, PgType)>,
     /// The domain of each column, found out likewise.
     pub domains: Vec<Option<ObjectId>>,
-    /// Whether each column has the collation `"C"` under a locale, found out likewise.
-    pub bytewise: Vec<bool>,
+    /// The collation of each column, found out likewise.
+    pub collations: Vec<quorate_types::collation::CollationId>,
     /// The relations that the query reads, determined when the statement is planned.
     pub reads: Reads,
     /// What the query needs of them, determined likewise.
@@ -35,8 +35,8 @@ pub struct NewQuery {
 impl NewQuery {
     /// A query that is not planned yet.
     pub fn of(sql: &str) -> Self {
-        let (columns, domains, bytewise, reads, uses) = Default::default();
-        Self { sql: sql.trim().to_owned(), columns, domains, bytewise, reads, uses }
+        let (columns, domains, collations, reads, uses) = Default::default();
+        Self { sql: sql.trim().to_owned(), columns, domains, collations, reads, uses }
     }
 }
 

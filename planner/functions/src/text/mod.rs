@@ -3,7 +3,7 @@
 pub mod base64;
 pub(crate) mod bits;
 pub(crate) mod bytes;
-pub(crate) mod collations;
+pub mod collations;
 pub(crate) mod crypto;
 pub(crate) mod format;
 pub mod like;

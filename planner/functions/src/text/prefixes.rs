@@ -1,5 +1,7 @@
 //! What the texts that match a pattern have in common, as far as an index can use it.
 
+use quorate_types::pattern::ASCII_DIRECTOR;
+
 /// The syntax of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Syntax {
@@ -40,6 +42,7 @@ impl Syntax {
                 }
             },
             Self::Regular => {
+                let pattern = pattern.strip_prefix(ASCII_DIRECTOR.as_bytes()).unwrap_or(pattern);
                 let anchored = pattern.strip_prefix(b"^").filter(|rest| !rest.contains(&b'|'));
                 prefix.extend_from_slice(anchored.map_or(&[][..], leading_literal));
             }
@@ -53,6 +56,9 @@ impl Syntax {
             let text = String::from_utf8_lossy(bytes);
             text.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_")
         };
+        let regular =
+            pattern.strip_prefix(ASCII_DIRECTOR).filter(|_| matches!(self, Self::Regular));
+        let pattern = regular.unwrap_or(pattern);
         match (self, pattern.strip_prefix('^')) {
             (Self::Like, _) => pattern.to_owned(),
             (Self::Regular, _) if pattern.contains('|') => String::from("%"),

@@ -10,7 +10,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::numeric::{Numeric, out_of_range};
 use quorate_types::text::from_text;
 use quorate_types::watchdog::Reported as _;
-use quorate_types::{PgType, letters, text, watchdog};
+use quorate_types::{PgType, text, watchdog};
 
 use crate::call::{Call, Evaluator};
 use crate::cast::{of_string, string, to_string};
@@ -42,9 +42,6 @@ pub(crate) fn define(all: &mut Registry) {
     all.add(["bit_length(text) int4", "bit_length(bytea) int4"], |_, v| {
         Ok(count(bytes(&v[0])?.len() * 8))
     });
-    all.add("upper(text) text", |_, v| changed(v, letters::upper));
-    all.add("lower(text) text", |_, v| changed(v, letters::lower));
-    all.add("initcap(text) text", |_, v| Ok(of_string(letters::initcap(string(&v[0])?))));
     all.add(
         [
             "substring|substr(text, int4) text",
@@ -155,10 +152,6 @@ pub fn int(value: &Datum<'_>) -> SqlResult<i64> {
         Datum::Int(n) => Ok(*n),
         other => Err(SqlError::internal(format!("{other:?} is no integer"))),
     }
-}
-
-fn changed(v: &[Datum<'_>], change: fn(char) -> char) -> SqlResult<Datum<'static>> {
-    Ok(of_string(string(&v[0])?.chars().map(change).collect::<String>()))
 }
 
 /// The bounds `[start, end)` of a substring, counted from 0, before they are cut to the value.

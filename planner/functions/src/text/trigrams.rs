@@ -163,10 +163,13 @@ pub fn trigrams(text: &str) -> Vec<Trigram> {
 pub fn required_by(pattern: &str) -> Vec<Trigram> {
     let (mut parts, mut chars) = (vec![Vec::new()], pattern.chars().reported());
     while let Some(c) = chars.next() {
-        match (c, parts.last_mut()) {
-            ('%' | '_', _) | (_, None) => parts.push(Vec::new()),
-            ('\\', Some(part)) => part.extend(chars.next().map(folded)),
-            (_, Some(part)) => part.push(folded(c)),
+        let is_wildcard = matches!(c, '%' | '_');
+        let literal = if c == '\\' { chars.next() } else { Some(c) };
+        // ICU's `lower` makes these two of letters that the index has folded otherwise.
+        let is_unsure = matches!(literal, Some('ς' | '\u{307}'));
+        match parts.last_mut().filter(|_| !is_wildcard && !is_unsure) {
+            Some(part) => part.extend(literal.map(folded)),
+            None => parts.push(Vec::new()),
         }
     }
     let of_part = |(place, part): (usize, &Vec<char>)| {

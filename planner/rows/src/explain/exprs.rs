@@ -105,7 +105,9 @@ impl<'p> Names<'p> {
             Kind::Call(function) | Kind::Variadic(function) => call(sql_name(function.0.name)),
             Kind::Routine(routine) => call(routine.def.name.local()),
             Kind::Cast { .. } => format!("({})::{}", args[0], expr.ty),
-            Kind::Collate(name) => format!("({} COLLATE {})", args[0], identifier_sql(name)),
+            Kind::Collate(derived) => {
+                format!("({} COLLATE {})", args[0], identifier_sql(derived.collation.name()))
+            }
             Kind::Compare(op) => infix(op.symbol()),
             Kind::Same => infix("IS NOT DISTINCT FROM"),
             Kind::In => format!("({} IN ({}))", args[0], args[1..].join(", ")),

@@ -2,8 +2,10 @@
 
 use quorate_bind::tree::{Cols, CompareOp, Expr, Kind};
 use quorate_functions::terms::{Relation, Scheme};
+use quorate_functions::text::collations::LOWER;
 use quorate_functions::text::prefixes::Syntax;
 use quorate_types::array::element_of;
+use quorate_types::collation::CaseRules;
 use quorate_types::keyenc::Datum;
 
 use super::pushdown::reads_any;
@@ -100,6 +102,13 @@ impl<'e> Restriction<'e> {
     }
 }
 
+/// Whether a call gives the small letters that trigrams have, as far as a pattern's trigrams count.
+fn lowers_like_trigrams(function: &str, args: &[Expr]) -> bool {
+    let rules = || CaseRules::named(args.get(1)?.as_arg().text()?);
+    function == "lower"
+        || function == LOWER && matches!(rules(), Some(CaseRules::Ascii | CaseRules::ICU_ROOT))
+}
+
 /// A condition that an inverted index can answer: the indexed expression, its relation to a value,
 /// and the value. `scheme_of` tells how an expression is indexed.
 pub(super) fn relation<'e>(
@@ -115,7 +124,7 @@ pub(super) fn relation<'e>(
     let (subject, scheme) = match (scheme_of(subject), &subject.kind) {
         (Some(scheme), _) => (subject, scheme),
         // Trigrams are in lower case anyway, and `ILIKE` is bound as `LIKE` of `lower`.
-        (None, Kind::Call(function)) if function.0.name == "lower" => {
+        (None, Kind::Call(function)) if lowers_like_trigrams(function.0.name, &subject.args) => {
             let scheme =
                 scheme_of(&subject.args[0]).filter(|scheme| *scheme == Scheme::Trigrams)?;
             (&subject.args[0], scheme)

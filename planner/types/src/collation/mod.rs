@@ -4,6 +4,8 @@
 //! keys follows it. Clients see the plain type.
 
 mod ascii;
+mod case;
+mod derived;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -16,6 +18,8 @@ use icu_collator::{CollationKeySink, Collator, CollatorBorrowed, CollatorPrefere
 use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use self::case::{Case, CaseRules};
+pub use self::derived::{Bytewise, CollationId, Derived, Origin};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::put_bytes;
 use crate::simple::Record;
@@ -31,6 +35,10 @@ pub const VERSION: &str = "icu4x 2.4";
 
 /// The name of a database's collation.
 pub const DEFAULT: &str = "default";
+
+/// What follows the language and the country in the tag that stands in for a locale of the C
+/// library.
+const AS_SYSTEM: &str = "-u-ka-shifted";
 
 const TAG: &str = "quorate_collated";
 
@@ -68,6 +76,9 @@ pub struct Collation {
     pub is_deterministic: bool,
     /// The [`VERSION`] with which it was made.
     pub version: String,
+    /// For the order of bytes: the built-in collation that it copies, unless that is `"C"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ctype: Option<Bytewise>,
 }
 
 /// ICU's older names of options and of their values, with those of a language tag.
@@ -124,7 +135,7 @@ impl Collation {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         let (name, locale) = (name.to_owned(), locale.map(str::to_owned));
-        Ok(Self { name, locale, is_deterministic, version: VERSION.to_owned() })
+        Ok(Self { name, locale, is_deterministic, version: VERSION.to_owned(), ctype: None })
     }
 
     /// Refuses a new use of a locale with an option that would be ignored. Stored definitions keep
@@ -159,7 +170,7 @@ impl Collation {
             (2..=3).contains(&code.len()) && code.as_bytes().iter().all(is_letter)
         };
         (is_code(language, u8::is_ascii_lowercase) && is_code(country, u8::is_ascii_uppercase))
-            .then(|| Self::new(name, Some(&format!("{language}-{country}-u-ka-shifted")), true))?
+            .then(|| Self::new(name, Some(&format!("{language}-{country}{AS_SYSTEM}")), true))?
             .ok()
     }
 
@@ -257,18 +268,6 @@ impl Collated {
         }));
         known.all.push(entry);
         *known.places.entry((base, &entry.collation)).or_insert(next)
-    }
-
-    /// A text that is ordered by its bytes, even where the database has a locale.
-    pub fn bytewise() -> Self {
-        let name = String::from("C");
-        let version = VERSION.to_owned();
-        Self::of(PgType::Text, &Collation { name, locale: None, is_deterministic: true, version })
-    }
-
-    /// Whether this is [`Self::bytewise`], for any base type.
-    pub fn is_bytewise(self) -> bool {
-        self.collation().locale.is_none() && self.collation().name == "C"
     }
 
     /// The collated text that a type is.

@@ -26,6 +26,16 @@ use crate::error::SqlResult;
 use crate::watchdog::Reported as _;
 use crate::{allocator, watchdog};
 
+/// What begins a pattern in which only the characters of ASCII have classes and cases. Unicode
+/// reserves its last character for such uses.
+pub const ASCII_DIRECTOR: &str = "***\u{FFFF}";
+
+/// Whether a pattern may match other texts after the [`ASCII_DIRECTOR`].
+pub fn depends_on_letters(pattern: &str) -> bool {
+    let is_class = |rest: &str| rest.starts_with(|c: char| c.is_alphanumeric() && c != 'd');
+    !pattern.is_ascii() || pattern.contains("[:") || pattern.split('\\').skip(1).any(is_class)
+}
+
 /// Patterns that a thread keeps.
 const KEPT_MAX: usize = 32;
 

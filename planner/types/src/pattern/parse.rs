@@ -33,6 +33,8 @@ pub struct Options {
     pub advanced: bool,
     /// `q`: every character stands for itself.
     pub literal: bool,
+    /// Whether only the characters of ASCII have classes and cases, as under the collation `"C"`.
+    pub ascii: bool,
 }
 
 impl Default for Options {
@@ -44,6 +46,7 @@ impl Default for Options {
             newline_anchors: false,
             advanced: true,
             literal: false,
+            ascii: false,
         }
     }
 }
@@ -69,7 +72,7 @@ impl Options {
     }
 }
 
-/// A condition on a place between characters.
+/// A condition on a place between characters. For a word, `true` means that it consists of ASCII.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// Before the first character; `true`: or after the end of a line.
@@ -77,13 +80,13 @@ pub enum Place {
     /// After the last character; `true`: or before the end of a line.
     End(bool),
     /// Where a word begins.
-    WordBegin,
+    WordBegin(bool),
     /// Where a word ends.
-    WordEnd,
+    WordEnd(bool),
     /// Where a word begins or ends.
-    WordEdge,
+    WordEdge(bool),
     /// Where no word begins or ends.
-    NoWordEdge,
+    NoWordEdge(bool),
 }
 
 /// A piece of a pattern.
@@ -158,7 +161,9 @@ const RANGE: &str = "invalid character range";
 
 /// Reads a pattern.
 pub fn parse(pattern: &str, options: Options) -> SqlResult<Parsed> {
-    let text: Vec<char> = pattern.chars().reported().collect();
+    let rest = pattern.strip_prefix(super::ASCII_DIRECTOR);
+    let options = Options { ascii: rest.is_some(), ..options };
+    let text: Vec<char> = rest.unwrap_or(pattern).chars().reported().collect();
     let mut parser = Parser { text, at: 0, options, groups: 0, closed: Vec::new(), looking: false };
     parser.prefixes()?;
     if parser.options.literal {
@@ -219,8 +224,8 @@ impl Parser {
         if self.text.len() >= 4 && self.eat("***") {
             match self.next() {
                 Some('=') => {
-                    let fold = self.options.fold;
-                    self.options = Options { fold, literal: true, ..Options::default() };
+                    let Options { fold, ascii, .. } = self.options;
+                    self.options = Options { fold, ascii, literal: true, ..Options::default() };
                     return Ok(());
                 }
                 Some(':') => self.options.advanced = true,
@@ -385,14 +390,14 @@ impl Parser {
             '$' => Piece::At(Place::End(lines)),
             '.' => Piece::One(Arc::new(Set::any(self.options.newline_stops))),
             '(' => return self.group(depth),
-            '[' if self.eat("[:<:]]") => Piece::At(Place::WordBegin),
-            '[' if self.eat("[:>:]]") => Piece::At(Place::WordEnd),
+            '[' if self.eat("[:<:]]") => Piece::At(Place::WordBegin(self.options.ascii)),
+            '[' if self.eat("[:>:]]") => Piece::At(Place::WordEnd(self.options.ascii)),
             '[' => Piece::One(Arc::new(self.bracket()?)),
             '\\' => match self.escape()? {
                 Escape::Char(code) => Piece::One(Arc::new(self.set_of(code))),
                 Escape::Class(name, negated) => {
                     let set = self.class(name)?;
-                    Piece::One(Arc::new(if negated { set.complement() } else { set.clone() }))
+                    Piece::One(Arc::new(if negated { set.complement() } else { set }))
                 }
                 Escape::At(place) => Piece::At(place),
                 Escape::Reference(group) => {
@@ -409,18 +414,24 @@ impl Parser {
 
     /// A character and what is the same in this pattern.
     fn set_of(&self, code: u32) -> Set {
-        let c = char::from_u32(code).filter(|_| self.options.fold);
+        let c = char::from_u32(code).filter(|c| self.options.fold && self.knows(*c));
         let both = c.map(|c| [letters::lower(c), letters::upper(c)].map(u32::from));
         let codes = both.unwrap_or([code, code]);
         Set::new(codes.map(|code| (code, code)).to_vec())
     }
 
-    fn class(&self, name: &str) -> SqlResult<&'static Set> {
+    /// Whether a character has a class and a case in this pattern.
+    fn knows(&self, c: char) -> bool {
+        !self.options.ascii || c.is_ascii()
+    }
+
+    fn class(&self, name: &str) -> SqlResult<Set> {
         let name = match name {
             "lower" | "upper" if self.options.fold => "alpha",
             name => name,
         };
-        class(name).ok_or_else(|| invalid("invalid character class"))
+        let set = class(name).ok_or_else(|| invalid("invalid character class"))?;
+        Ok(if self.options.ascii { set.of_ascii() } else { set.clone() })
     }
 
     fn group(&mut self, depth: usize) -> SqlResult<Piece> {
@@ -489,10 +500,10 @@ impl Parser {
             'w' | 'W' => Ok(Escape::Class("word", c == 'W')),
             'A' => Ok(Escape::At(Place::Begin(false))),
             'Z' => Ok(Escape::At(Place::End(false))),
-            'm' => Ok(Escape::At(Place::WordBegin)),
-            'M' => Ok(Escape::At(Place::WordEnd)),
-            'y' => Ok(Escape::At(Place::WordEdge)),
-            'Y' => Ok(Escape::At(Place::NoWordEdge)),
+            'm' => Ok(Escape::At(Place::WordBegin(self.options.ascii))),
+            'M' => Ok(Escape::At(Place::WordEnd(self.options.ascii))),
+            'y' => Ok(Escape::At(Place::WordEdge(self.options.ascii))),
+            'Y' => Ok(Escape::At(Place::NoWordEdge(self.options.ascii))),
             '0'..='9' => self.numbered(c),
             _ => Err(invalid(ESCAPE)),
         }
@@ -567,7 +578,7 @@ impl Parser {
                 Escape::Class(name, negated) => {
                     let set = self.class(name)?;
                     let others = negated.then(|| set.complement());
-                    ranges.extend(others.as_ref().unwrap_or(set).ranges());
+                    ranges.extend(others.unwrap_or(set).ranges());
                     continue;
                 }
                 Escape::Char(code) => code,
@@ -601,6 +612,9 @@ impl Parser {
         ranges.push((first, last));
         if self.options.fold {
             for c in (first..=last.min(0x2_0000)).filter_map(char::from_u32) {
+                if !self.knows(c) {
+                    break;
+                }
                 let both = [letters::lower(c), letters::upper(c)].map(u32::from);
                 ranges.extend(both.map(|code| (code, code)));
             }

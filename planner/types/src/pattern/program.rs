@@ -316,8 +316,8 @@ impl Program {
     }
 }
 
-fn word(c: Option<char>) -> bool {
-    c.is_some_and(|c| c == '_' || letters::is_alnum(c))
+fn word(c: Option<char>, is_ascii: bool) -> bool {
+    c.is_some_and(|c| c == '_' || letters::is_alnum(c) && (!is_ascii || c.is_ascii()))
 }
 
 /// Whether a condition holds at a place of a text.
@@ -327,9 +327,9 @@ fn holds(place: Place, text: &str, at: usize) -> bool {
     match place {
         Place::Begin(lines) => at == 0 || (lines && before() == Some('\n')),
         Place::End(lines) => at == text.len() || (lines && after() == Some('\n')),
-        Place::WordBegin => !word(before()) && word(after()),
-        Place::WordEnd => word(before()) && !word(after()),
-        Place::WordEdge => word(before()) != word(after()),
-        Place::NoWordEdge => word(before()) == word(after()),
+        Place::WordBegin(ascii) => !word(before(), ascii) && word(after(), ascii),
+        Place::WordEnd(ascii) => word(before(), ascii) && !word(after(), ascii),
+        Place::WordEdge(ascii) => word(before(), ascii) != word(after(), ascii),
+        Place::NoWordEdge(ascii) => word(before(), ascii) == word(after(), ascii),
     }
 }

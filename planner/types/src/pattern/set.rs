@@ -64,6 +64,12 @@ impl Set {
         &self.ranges
     }
 
+    /// The characters of the set that ASCII has.
+    pub fn of_ascii(&self) -> Self {
+        let low = self.ranges.iter().filter(|(first, _)| *first < 128);
+        Self::new(low.map(|(first, last)| (*first, (*last).min(127))).collect())
+    }
+
     /// Whether the set contains a character.
     pub fn contains(&self, c: char) -> bool {
         let code = u32::from(c);

@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::parts::{self, Reader};
 use super::{Io, Kind, Order, Record, Simple};
 use crate::array::element_of;
+use crate::collation::Bytewise;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
 use crate::names::QualifiedName;
@@ -37,6 +38,9 @@ pub struct RowDef {
     pub name: QualifiedName,
     /// Name and type of each field.
     pub fields: Vec<(String, PgType)>,
+    /// The places of the fields whose collations order by bytes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub collations: Vec<(usize, Bytewise)>,
 }
 
 /// A composite type: the number of its definition in this process.
@@ -44,8 +48,26 @@ pub struct RowDef {
 pub struct RowType(u32);
 
 impl RowDef {
-    fn anonymous(fields: Vec<(String, PgType)>) -> Self {
-        Self { oids: RECORD_OIDS, name: QualifiedName::public("record"), fields }
+    /// A definition whose fields have no collations but those of their types.
+    pub fn new(oids: (u32, u32), name: QualifiedName, fields: Vec<(String, PgType)>) -> Self {
+        Self { oids, name, fields, collations: Vec::new() }
+    }
+
+    /// The same for a row without a name.
+    pub fn anonymous(fields: Vec<(String, PgType)>) -> Self {
+        Self::new(RECORD_OIDS, QualifiedName::public("record"), fields)
+    }
+
+    /// Gives the fields these collations, in their order.
+    #[must_use]
+    pub fn with_collations(self, collations: impl Iterator<Item = Option<Bytewise>>) -> Self {
+        let placed = collations.enumerate().filter_map(|(place, known)| Some((place, known?)));
+        Self { collations: placed.collect(), ..self }
+    }
+
+    /// The collation of a field, if it orders by bytes.
+    pub fn collation(&self, place: usize) -> Option<Bytewise> {
+        self.collations.iter().find(|known| known.0 == place).map(|known| known.1)
     }
 }
 
@@ -61,8 +83,8 @@ impl RowType {
     }
 
     /// The type of a row without a name. It may be used as long as the lease exists.
-    pub fn leased(fields: Vec<(String, PgType)>) -> (Self, Option<Lease>) {
-        leased(RowDef::anonymous(fields))
+    pub fn leased(def: RowDef) -> (Self, Option<Lease>) {
+        leased(def)
     }
 
     /// Checks that a composite type may have these fields. Code that handles its values recurses
@@ -433,15 +455,16 @@ mod tests {
     #[test]
     fn a_type_goes_with_its_last_holder() {
         let field = |name: &str, ty| vec![(name.to_owned(), ty)];
-        let (inner, first) = RowType::leased(field("leased inner", PgType::Int4));
-        let (outer, second) = RowType::leased(field("leased outer", inner.ty()));
+        let (inner, first) =
+            RowType::leased(RowDef::anonymous(field("leased inner", PgType::Int4)));
+        let (outer, second) = RowType::leased(RowDef::anonymous(field("leased outer", inner.ty())));
         let third = Lease::on(outer.ty());
         drop((first, second));
         assert!(exists(inner) && exists(outer));
         drop(third);
         assert!(!exists(inner) && !exists(outer));
 
-        let (inner, first) = RowType::leased(field("kept inner", PgType::Int4));
+        let (inner, first) = RowType::leased(RowDef::anonymous(field("kept inner", PgType::Int4)));
         let outer = RowType::anonymous(field("kept outer", inner.ty()));
         drop(first);
         assert!(exists(inner) && Lease::on(outer.ty()).is_none());
@@ -452,7 +475,7 @@ mod tests {
         fn any_texts_come_back(a in r#"[a-cé ,"()\\]{0,6}"#, b in proptest::option::of("[ \"]?")) {
             let fields = vec![("a".into(), PgType::Text), ("b".into(), PgType::Text)];
             let name = QualifiedName::public("pair");
-            let ty = RowType::of(RowDef { oids: (80_000, 80_001), name, fields });
+            let ty = RowType::of(RowDef::new((80_000, 80_001), name, fields));
             let text = |text: String| Datum::from(text.into_bytes());
             let bytes = ty.pack(&[text(a), b.map_or(Datum::Null, text)]).unwrap();
             let (mut written, mut sent) = (Vec::new(), Vec::new());
