@@ -38,7 +38,7 @@ impl Executor {
             statement_time_us: _, restart: _,
             // These are fixed, or caches and measurements.
             gateway: _, client: _, guest: _, surroundings: _, boundaries: _, forwarding: _,
-            recorder: _,
+            recorder: _, row_numbers: _,
         } = self;
         let (settings, sequences) = (settings.saved(), sequences.saved());
         Checkpoint {
@@ -96,7 +96,7 @@ impl Executor {
             client: _, notices: _, sequences: _, has_committed: _,
             // The other node gives a statement back that uses one of these.
             channels: _, cursors: _, listed: _, deallocated: _, configured: _, slots: _,
-            is_discarded: _,
+            is_discarded: _, row_numbers: _,
             // A block sends a copy of its transaction (rule G5).
             txn: _,
             // No other statement is running.

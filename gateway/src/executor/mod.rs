@@ -63,6 +63,7 @@ pub use quorate_planner::plan::OutColumn;
 use quorate_planner::plan::Settings;
 use quorate_planner::session::context::Restriction;
 use quorate_planner::session::node::Addresses;
+use quorate_planner::session::row_numbers::RowNumbers;
 use quorate_planner::types::RowType;
 use quorate_planner::types::array::element_of;
 pub use quorate_planner::types::notice::Notice;
@@ -76,7 +77,7 @@ pub use rows::{Params, RowSource, TextFormat};
 pub use settings::SessionSettings;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
-pub(crate) use settings::{system_count, system_duration};
+pub(crate) use settings::{CtidOutput, system_count, system_duration};
 pub(crate) use statement::certainty::Restart;
 pub(crate) use statement::listed::Listed;
 use statement::planning::StatementPlanner;
@@ -136,6 +137,8 @@ pub struct Executor {
     temporary: Temporary,
     sequences: Arc<SessionSequences>,
     advisory: Arc<Advisory>,
+    /// The values of `ctid` that the transaction has sent as numbers.
+    pub(crate) row_numbers: Arc<RowNumbers>,
     /// Tables that ended blocks are still releasing.
     releases: Arc<Releases>,
     /// The settings that plans depend on.
@@ -242,6 +245,7 @@ impl Executor {
             forwarding: forwarding::Forwarding::default(),
             guest: None,
             advisory,
+            row_numbers: Arc::default(),
             planner_settings,
         }
     }

@@ -6,6 +6,7 @@ use quorate_planner::parse::copy::options::{CopyOptions, FileFormat};
 
 use super::output::{Answer, Output, Piece};
 use super::portals::{Failure, violation};
+use super::row_ids::SentRowIds;
 use super::{Session, client_gone, closed, passed};
 use crate::executor::interrupt::timed_out;
 use crate::executor::{Copying, Incoming, RowSource};
@@ -42,9 +43,12 @@ impl Session {
         let mut line = Vec::new();
         let mut count = 0;
         let text_format = self.executor.text_format(&rows.columns);
+        let in_text = self.executor.settings.cached().ctid_output;
+        let row_ids = SentRowIds::of(&rows.columns, in_text, |_| binary);
         writer.begin(&mut line);
         loop {
-            if !line.is_empty() {
+            // Clients expect the binary header in the message of the first row.
+            if !line.is_empty() && (count > 0 || !binary) {
                 out.copy(&writer.encoded(&line)?);
                 line.clear();
             }
@@ -63,7 +67,12 @@ impl Session {
             if !next {
                 break;
             }
-            text_format.with(|| writer.row(rows.values(), &mut line))?;
+            if let Some(row_ids) = &row_ids {
+                let row = row_ids.row(rows.values(), &self.executor.row_numbers)?;
+                text_format.with(|| writer.row(row.iter(), &mut line))?;
+            } else {
+                text_format.with(|| writer.row(rows.values(), &mut line))?;
+            }
             self.executor.client.activity.add_copy_progress(line.len(), 1, 0);
             count += 1;
         }

@@ -26,7 +26,7 @@ pub mod queue;
 pub(crate) mod queueing;
 mod replication;
 pub mod retry;
-mod row_numbers;
+mod row_ids;
 mod sending;
 mod simple;
 mod spans;
@@ -50,12 +50,12 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::types::style;
 use quorate_proto::trace::{self, Instrument as _};
-use row_numbers::RowNumbers;
 use statement_retry::Replay;
 use tokio::sync::Notify;
 use transaction_retry::ReplayLog;
 
 use crate::Gateway;
+use crate::executor::CtidOutput;
 use crate::executor::interrupt::{Interrupts, timed_out};
 pub use crate::executor::interrupt::{ended_by_another, node_stops};
 use crate::executor::{
@@ -108,7 +108,6 @@ pub enum Request<'a> {
 pub struct Session {
     executor: Executor,
     portals: Portals,
-    row_numbers: RowNumbers,
     /// Signals a request to cancel the running statement.
     cancelled: Arc<Notify>,
     stopping: Stopping,
@@ -147,7 +146,6 @@ impl Session {
         Ok(Self {
             executor: Executor::open(gateway, hello)?,
             portals: Portals::default(),
-            row_numbers: RowNumbers::default(),
             cancelled: Arc::default(),
             stopping,
             held: None,
@@ -333,7 +331,8 @@ impl Session {
 
     fn bind(&mut self, binding: Binding<'_>) -> Result<(), SqlError> {
         let savepoints = self.executor.txn.savepoints_set();
-        let numbers = self.executor.settings.cached().numbers_rows.then_some(&self.row_numbers);
+        let has_numbers = self.executor.settings.cached().ctid_output == CtidOutput::Number;
+        let numbers = has_numbers.then_some(&*self.executor.row_numbers);
         let style = self.executor.settings.style();
         style::with(style, || self.portals.bind(binding, savepoints, numbers))
     }
@@ -404,7 +403,7 @@ impl Session {
         }
         if !self.executor.txn.in_block() {
             self.portals.drop_portals();
-            self.row_numbers.end_transaction();
+            self.executor.row_numbers.end_transaction();
         }
         self.put_reports(out)?;
         self.executor.client.set_idle(self.executor.txn.status());
@@ -437,7 +436,7 @@ impl Session {
         let Self {
             portals, executor,
             // These end with the transaction, and none is open.
-            row_numbers: _, held: _, replay: _, block: _,
+            held: _, replay: _, block: _,
             // These describe the running message.
             can_repeat: _, retried_since: _, is_text: _, in_list: _, keeps_deadline: _,
             is_tentative: _, is_before_sync: _, trace: _,

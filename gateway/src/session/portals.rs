@@ -9,11 +9,12 @@ use std::sync::Arc;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
+use quorate_planner::session::row_numbers::RowNumbers;
 use quorate_planner::types::cell::parse_value;
+use quorate_planner::types::simple::row_id::TID;
 use quorate_planner::types::{Format, PgType, recode};
 
 use super::output::{Answer, Output};
-use super::row_numbers::{RowNumbers, TID};
 use super::transaction_retry::size_of_params;
 use crate::executor::{Params, PreparedStatement, RowSource};
 
@@ -237,10 +238,10 @@ impl Portals {
         let mut params = Params::with_capacity(types.len());
         for (place, (value, ty)) in bind.parameters.zip(types).enumerate() {
             let format = format_at(codes, place)?;
-            let numbers = numbers.filter(|_| (*ty, format) == (TID, Format::Text));
-            params.push(match numbers.and_then(|numbers| numbers.key(value?)) {
-                Some(key) => key?,
-                None => parse_parameter(value, *ty, format, bind.encoding)?,
+            let param = parse_parameter(value, *ty, format, bind.encoding)?;
+            params.push(match numbers.filter(|_| *ty == TID && !param.is_null()) {
+                Some(numbers) if format == Format::Text => numbers.value_of(param.bytes()?)?,
+                _ => param,
             });
         }
         let formats =

@@ -8,7 +8,8 @@ use quorate_planner::types::Format;
 
 use super::output::Output;
 use super::portals::Failure;
-use super::{Session, interruptible, passed, row_numbers};
+use super::row_ids::SentRowIds;
+use super::{Session, interruptible, passed};
 use crate::executor::interrupt::timed_out;
 use crate::executor::{Restart, RowSource};
 
@@ -68,16 +69,17 @@ impl Session {
         out: &mut O,
     ) -> Result<Stop, SqlError> {
         let text_format = self.executor.text_format(&rows.columns);
-        let numbers_rows = self.executor.settings.cached().numbers_rows;
-        let numbered = numbers_rows.then(|| row_numbers::sent_columns(&rows.columns, formats));
+        let is_binary = |place: usize| formats.get(place) == Some(&Format::Binary);
+        let in_text = self.executor.settings.cached().ctid_output;
+        let row_ids = SentRowIds::of(&rows.columns, in_text, is_binary);
         while *sent < limit {
             let signals = (&*self.executor.client.interrupts, &*self.cancelled);
             if !interruptible(pin!(rows.next()), signals, out).await? {
                 return Ok(Stop::End);
             }
-            if let Some(Some(columns)) = &numbered {
-                let row = self.row_numbers.numbered(rows.values(), &rows.columns, columns)?;
-                text_format.with(|| out.row(row.iter(), (columns, formats)))?;
+            if let Some(row_ids) = &row_ids {
+                let row = row_ids.row(rows.values(), &self.executor.row_numbers)?;
+                text_format.with(|| out.row(row.iter(), (&rows.columns, formats)))?;
             } else {
                 text_format.with(|| out.row(rows.values(), (&rows.columns, formats)))?;
             }

@@ -29,6 +29,7 @@ mod records;
 pub mod registry;
 pub mod replication;
 pub mod resolve;
+pub mod row_ids;
 pub mod search;
 pub mod session;
 pub mod sets;
@@ -80,6 +81,7 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     extensions::define,
     hashes::define,
     positions::define,
+    row_ids::define,
     inquiries::define,
     transactions::define,
     replication::define,

@@ -73,12 +73,25 @@ fn add_fixed(out: &mut Relation, relation: u32, columns: &[(i32, &str, PgType)])
     }
 }
 
+fn add_dropped(out: &mut Relation, id: ObjectId, number: i16) {
+    let name = format!("........pg.dropped.{number}........");
+    add(out, id.oid(), number.into(), &ColumnDef::of(ColumnId(0), name, PgType::Int4));
+    out.amend(row! { atttypid: 0, attstattarget: 0, attisdropped: true });
+}
+
 fn add_columns(about: &About<'_>, out: &mut Relation, id: ObjectId, columns: &[&ColumnDef]) {
     let access = about.catalog.access();
     let granted = access.of(On::Object(id)).map_or(&[][..], |def| &def.columns);
     let is_inherited = about.catalog.table_by_id(id).is_some_and(|def| def.partition_of.is_some());
-    for (number, column) in (1..).zip(columns) {
-        add(out, id.oid(), number, column);
+    let table = about.catalog.table_by_id(id);
+    let dropped = table.map_or(&[][..], |table| &table.recorded.dropped_columns);
+    let mut columns = columns.iter();
+    for number in 1..=(columns.len() + dropped.len()) as i16 {
+        let Some(column) = dropped.binary_search(&number).err().and_then(|_| columns.next()) else {
+            add_dropped(out, id, number);
+            continue;
+        };
+        add(out, id.oid(), number.into(), column);
         let grants = granted.iter().filter(|(id, _)| *id == column.id).flat_map(|(_, all)| all);
         let recorded = &column.recorded;
         out.amend(row! {
@@ -181,10 +194,10 @@ pub(super) fn pg_attrdef(about: &About<'_>, out: &mut Relation) {
     let views =
         about.views().filter(|view| view.columns.iter().any(|column| column.default.is_some()));
     for table in about.tables().cloned().chain(views.map(|view| view.as_table().into())) {
-        for (place, column) in table.visible_columns().enumerate() {
+        for (place, (number, column)) in table.numbered_columns().enumerate() {
             if let Some(sql) = expression_of(about, column) {
                 let oid = default_oid(&table, place);
-                out.add(row! { oid: oid, adrelid: table.id.oid(), adnum: place + 1, adbin: sql });
+                out.add(row! { oid: oid, adrelid: table.id.oid(), adnum: number, adbin: sql });
             }
         }
     }

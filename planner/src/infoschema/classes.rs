@@ -88,7 +88,7 @@ fn add_table(about: &About<'_>, out: &mut Relation, table: &TableDef) {
         reltype: table.id.row_type_oids().0,
         relam: if kind == 'p' { 0 } else { built_in::method_oid("heap") },
         relhasindex: table.shown_indexes().next().is_some(),
-        relnatts: table.visible_columns().count(),
+        relnatts: table.visible_columns().count() + table.recorded.dropped_columns.len(),
         relchecks: table.checks.len(),
         relhasrules: kind == 'm',
         relhastriggers: has_triggers(about, table),

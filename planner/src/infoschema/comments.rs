@@ -25,8 +25,12 @@ fn add(out: &mut Relation, (class, oid): (&str, u32), comment: Option<impl AsRef
     true
 }
 
-fn add_columns<'c>(out: &mut Relation, id: ObjectId, columns: impl Iterator<Item = &'c ColumnDef>) {
-    for (number, column) in (1..).zip(columns) {
+fn add_columns<'c>(
+    out: &mut Relation,
+    id: ObjectId,
+    columns: impl Iterator<Item = (i16, &'c ColumnDef)>,
+) {
+    for (number, column) in columns {
         if add(out, ("pg_class", id.oid()), column.comment.as_ref()) {
             out.amend(row! { objsubid: number });
         }
@@ -81,11 +85,11 @@ pub(super) fn pg_description(about: &About<'_>, out: &mut Relation) {
     }
     for view in about.views() {
         add(out, ("pg_class", view.id.oid()), view.comment.as_ref());
-        add_columns(out, view.id, view.columns.iter());
+        add_columns(out, view.id, (1..).zip(&view.columns));
     }
     for table in about.tables() {
         add(out, ("pg_class", table.id.oid()), table.comment.as_ref());
-        add_columns(out, table.id, table.visible_columns());
+        add_columns(out, table.id, table.numbered_columns());
         for index in table.shown_indexes() {
             add(out, ("pg_class", table.index_oid(index)), index.comment.as_ref());
             let of_constraint = index.constraint_comment().filter(|_| index.constraint);

@@ -129,7 +129,7 @@ impl Dependencies<'_> {
             for dependent in dependents(part) {
                 match (part, target) {
                     (Part::QueryColumn(column), Target::Object(id)) => {
-                        let mut columns = (1..).zip(catalog.columns_by_id(**id));
+                        let mut columns = catalog.numbered_columns(**id).into_iter();
                         let found = columns.find(|(_, def)| def.id == column);
                         self.add_columns(
                             dependent,
@@ -181,8 +181,12 @@ impl Dependencies<'_> {
         }
     }
 
-    fn column_types<'c>(&mut self, id: ObjectId, columns: impl IntoIterator<Item = &'c ColumnDef>) {
-        for (number, column) in (1..).zip(columns) {
+    fn column_types<'c>(
+        &mut self,
+        id: ObjectId,
+        columns: impl Iterator<Item = (i16, &'c ColumnDef)>,
+    ) {
+        for (number, column) in columns {
             let dependent = Object("pg_class", id.oid(), number);
             self.add(dependent, ty(type_oid(column)), NORMAL);
             self.add(dependent, Object("pg_collation", collation_of(column), 0), NORMAL);
@@ -274,7 +278,7 @@ impl Dependencies<'_> {
         self.add_schema(relation(table.id), &table.name);
         self.add(ty(row_type), relation(table.id), INTERNAL);
         self.add(ty(array), ty(row_type), INTERNAL);
-        self.column_types(table.id, table.visible_columns());
+        self.column_types(table.id, table.numbered_columns());
         self.triggers(table);
         for (place, column) in table.visible_columns().enumerate() {
             let Some(sql) = expression_of(self.about, column) else { continue };
@@ -342,7 +346,7 @@ impl Dependencies<'_> {
         let uses =
             def.using.iter().chain(&def.check).map(|sql| build.resolver().policy(sql, table));
         for (id, column) in uses.flatten().flat_map(|(_, uses)| uses.columns) {
-            let found = (1..).zip(catalog.columns_by_id(id)).find(|(_, def)| def.id == column);
+            let found = catalog.numbered_columns(id).into_iter().find(|(_, def)| def.id == column);
             self.add_columns(dependent, id, Vec::from_iter(found.map(|of| of.0)), NORMAL);
             self.all.remove(&(dependent, relation(id), NORMAL));
         }
@@ -421,7 +425,7 @@ pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
     catalog.types().for_each(|def| all.user_type(def));
     for (def, fields) in composites(about) {
         all.add(relation(def.id), ty(def.id.oid()), INTERNAL);
-        all.column_types(def.id, &fields);
+        all.column_types(def.id, (1..).zip(&fields));
     }
     for def in catalog.collations() {
         all.add_schema(Object("pg_collation", def.collation().oid(), 0), &def.name);

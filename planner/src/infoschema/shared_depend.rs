@@ -66,9 +66,9 @@ pub(super) fn pg_shdepend(about: &About<'_>, out: &mut Relation) {
         add(out, (object, 0), owner, 'o');
         add(out, (object, 0), named_in(def.grants.as_deref().unwrap_or_default(), def.owner), 'a');
         let (On::Object(id), false) = (def.on, def.columns.is_empty()) else { continue };
-        for (number, column) in (1..).zip(about.catalog.columns_by_id(id)) {
+        for (number, column) in about.catalog.numbered_columns(id) {
             for (_, grants) in def.columns.iter().filter(|(id, _)| *id == column.id) {
-                add(out, (object, number), named_in(grants, def.owner), 'a');
+                add(out, (object, number.into()), named_in(grants, def.owner), 'a');
             }
         }
     }

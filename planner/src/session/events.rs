@@ -65,10 +65,10 @@ impl Inventory {
         let (row, array) = id.row_type_oids();
         self.add((id, Part::RowType), ("pg_type", row, 0), ());
         self.add((id, Part::RowArray), ("pg_type", array, 0), ());
-        for (column, number) in table.visible_columns().zip(1..) {
+        for (number, column) in table.numbered_columns() {
             self.add(
                 (id, Part::Column(column.id.0)),
-                ("pg_class", id.oid(), number),
+                ("pg_class", id.oid(), number.unsigned_abs().into()),
                 &column.comment,
             );
         }

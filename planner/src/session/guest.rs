@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_functions::row_ids::NUMBERED;
 use quorate_functions::session as names;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -26,7 +27,7 @@ impl Guest {
     pub(super) fn check_call(&self, name: &str) -> SqlResult<()> {
         use names::{CLOCK, CURRENT_SETTING, CURRVAL, LASTVAL, NEXT_IDENTITY, NEXTVAL};
         let lists: [&[&str]; 4] = [
-            &[NEXTVAL, NEXT_IDENTITY, CURRVAL, LASTVAL, CLOCK, CURRENT_SETTING],
+            &[NEXTVAL, NEXT_IDENTITY, CURRVAL, LASTVAL, CLOCK, CURRENT_SETTING, NUMBERED],
             names::OF_RELATIONS,
             names::OF_ROUTINES,
             names::OF_RIGHTS,

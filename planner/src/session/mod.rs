@@ -26,6 +26,7 @@ mod relations;
 pub mod replication;
 mod rights;
 mod routines;
+pub mod row_numbers;
 pub mod sequences;
 mod server;
 pub mod settings;
@@ -42,8 +43,8 @@ use quorate_catalog::roles::On;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::call::Call;
 use quorate_functions::cast::string;
-use quorate_functions::inquiries;
 use quorate_functions::session::{self as names, SessionValue};
+use quorate_functions::{inquiries, row_ids};
 use quorate_proto::Feature;
 use quorate_rows::SearchEffort;
 use quorate_rows::statistics::Statistics;
@@ -103,6 +104,8 @@ pub struct SessionValues {
     pub addresses: node::Addresses,
     /// The session's advisory locks.
     pub advisory: Option<Arc<dyn advisory::AdvisoryAccess>>,
+    /// The values of `ctid` that the transaction has sent as numbers.
+    pub row_numbers: Option<Arc<row_numbers::RowNumbers>>,
     /// The transaction's deferred checks; without them, all constraints are checked when a
     /// statement ends.
     pub deferred: Option<Arc<Deferred>>,
@@ -141,6 +144,7 @@ impl SessionValues {
             statistics: None,
             addresses: node::Addresses::default(),
             advisory: None,
+            row_numbers: None,
             deferred: None,
             admission: None,
             routines: None,
@@ -278,6 +282,7 @@ impl Session for SessionValues {
             RESET_STATEMENTS => activity::reset(self, call.name),
             names::CHANNELS => Ok(crate::infoschema::texts(self.channels.iter().cloned())),
             NOTIFY => notify::call(self, args),
+            row_ids::NUMBERED => row_numbers::call(self, &args[0]),
             name if names::OF_RELATIONS.contains(&name) => relations::call(self, call, args),
             name if let Some(kind) = names::found_by(name) => {
                 relations::find_object(self, kind, &args[0])

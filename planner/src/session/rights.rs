@@ -107,8 +107,8 @@ impl Asked<'_> {
         column: Option<Named<'_>>,
     ) -> SqlResult<Rights> {
         let Some(def) = self.catalog.table_by_id(table) else { return Ok(Rights::default()) };
-        let meant = (1..).zip(def.visible_columns()).filter(|(number, candidate)| match column {
-            Some(Named::Oid(wanted)) => wanted == *number,
+        let meant = def.numbered_columns().filter(|(number, candidate)| match column {
+            Some(Named::Oid(wanted)) => wanted == u32::from(number.unsigned_abs()),
             Some(Named::Text(name)) => name == candidate.name,
             None => true,
         });

@@ -55,5 +55,19 @@ async fn postgres_fdw_changes_rows_one_by_one() {
     assert_eq!(twice, ["(0,1)", "(0,2)", "(0,1)", "(0,2)"]);
     assert_eq!(numbers(select).await, ["(0,3)", "(0,4)"]);
     let literal = remote.batch_execute("DELETE FROM log WHERE ctid = '(0,3)'").await;
-    assert_eq!(sqlstate(&literal.expect_err("a number is only a parameter")), "0A000");
+    assert_eq!(sqlstate(&literal.expect_err("a number ends with its transaction")), "22023");
+    let by_number = "SELECT n FROM log WHERE ctid IN ('(0,6)')";
+    assert_eq!(numbers(&format!("{select}; {by_number}")).await, ["(0,5)", "(0,6)", "11"]);
+
+    // The key alone finds every version of its row.
+    let key = numbers(&format!("SET quorate.ctid_output = key; {select}")).await.remove(0);
+    let version = numbers(&format!("RESET quorate.ctid_output; {select}")).await.remove(0);
+    remote.batch_execute("UPDATE log SET n = n + 1").await.expect("the update");
+    for test in ["= '$'", "IN ('$', NULL)", "= (SELECT '$'::tid)", "= ANY (ARRAY['$'::tid])"] {
+        let sql = format!("SELECT n FROM log WHERE ctid {test}");
+        assert_eq!(numbers(&sql.replace('$', &key)).await, ["3"], "{test}");
+        assert_eq!(numbers(&sql.replace('$', &version)).await, [""; 0], "{test}");
+    }
+    let others = format!("SELECT n FROM log WHERE ctid NOT IN (SELECT '{key}'::tid)");
+    assert_eq!(numbers(&others).await, ["12"]);
 }

@@ -27,7 +27,7 @@ impl Executor {
             // The session closes its prepared statements.
             is_discarded: _, listed: _,
             // No transaction is open, and the notices are those of this statement.
-            txn: _, releases: _, notices: _,
+            txn: _, releases: _, notices: _, row_numbers: _,
             // Each statement sets these anew.
             planner_settings: _, situation: _, statement_time_us: _, nesting: _, restriction: _,
             has_committed: _, in_use: _, restart: _, configured: _, deallocated: _,

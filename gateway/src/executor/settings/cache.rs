@@ -29,8 +29,8 @@ pub struct CachedSettings {
     pub rehearses_restarts: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
-    /// Whether `ctid` is sent as `(page,offset)`.
-    pub numbers_rows: bool,
+    /// `quorate.ctid_output`
+    pub ctid_output: CtidOutput,
     /// `force_parallel_mode`
     pub forces_parallel: bool,
     /// `row_security`
@@ -59,6 +59,18 @@ pub struct CachedSettings {
     pub session_user: Option<String>,
 }
 
+/// The form of a `ctid` in a result of text format.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum CtidOutput {
+    /// The key and the version.
+    #[default]
+    Version,
+    /// The key alone.
+    Key,
+    /// A page and an offset.
+    Number,
+}
+
 impl CachedSettings {
     pub(crate) fn of(settings: &SessionSettings) -> Self {
         let is_on = |name| settings.builtin(name) == "on";
@@ -66,9 +78,13 @@ impl CachedSettings {
         let limit = |name| span(&settings.builtin(name)).filter(|limit| !limit.is_zero());
         let role = settings.builtin(ROLE);
         Self {
-            numbers_rows: match &*settings.builtin("quorate.ctid_output") {
-                "auto" => settings.builtin("application_name").starts_with("postgres_fdw"),
-                output => output == "number",
+            ctid_output: match &*settings.builtin("quorate.ctid_output") {
+                "key" => CtidOutput::Key,
+                "number" => CtidOutput::Number,
+                _ if settings.builtin("application_name").starts_with("postgres_fdw") => {
+                    CtidOutput::Number
+                }
+                _ => CtidOutput::Version,
             },
             forces_parallel: settings.builtin("force_parallel_mode") != "off",
             row_security: is_on("row_security"),

@@ -12,6 +12,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use cache::CachedSettings;
+pub(crate) use cache::CtidOutput;
 use defs::{Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
 use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::error::{SqlError, SqlState};

@@ -412,6 +412,7 @@ impl Executor {
             addresses: self.client.addresses,
             advisory: Some(self.advisory.clone()),
             slots: Some(self.slots.clone()),
+            row_numbers: Some(self.row_numbers.clone()),
             deferred: Some(open.deferred.clone()),
             routines: admission.as_ref().map(|_| {
                 self.gateway.planner().routines(

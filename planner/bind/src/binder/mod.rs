@@ -44,6 +44,7 @@ mod qualify;
 mod query;
 mod relations;
 mod routines;
+mod row_ids;
 mod scope;
 mod search;
 mod select;

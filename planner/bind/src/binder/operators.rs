@@ -11,12 +11,14 @@ use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
+use quorate_types::simple::row_id::TID;
 use quorate_types::simple::vector::Precision;
 use quorate_types::{PgType, RowType, Simple};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::expr::unnested;
 use super::query::Bound;
+use super::row_ids::name_rows;
 use super::sharing::{operand_for, share, share_unless_volatile};
 use super::{Binder, error};
 use crate::tree::{Col, CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
@@ -256,7 +258,10 @@ impl Binder<'_> {
     }
 
     pub(super) fn compare(&mut self, op: CompareOp, left: Expr, right: Expr) -> SqlResult<Expr> {
-        Ok(Expr::test(Kind::Compare(op), self.comparable(op.symbol(), left, right)?))
+        match self.comparable(op.symbol(), left, right)? {
+            both if both[0].ty == TID => self.compare_row_ids(op, both),
+            both => Ok(Expr::test(Kind::Compare(op), both)),
+        }
     }
 
     fn compare_rows(
@@ -316,6 +321,9 @@ impl Binder<'_> {
             }
             E::InSubquery { expr, subquery, negated } => {
                 let left = self.fields_or_value(expr)?;
+                if *negated && let Some(test) = self.ctid_in_sets(&left, subquery)? {
+                    return Ok(Some(test.negated()));
+                }
                 self.quantified_query(left, "=", subquery, SubqueryKind::Any, false)
                     .map(|expr| negated_if(*negated, expr))
             }
@@ -414,7 +422,10 @@ impl Binder<'_> {
             {
                 Ok(value.is_null())
             }
-            (left, right) => Ok(Expr::test(Kind::Same, self.comparable("=", left, right)?)),
+            (left, right) => match self.comparable("=", left, right)? {
+                both if both[0].ty == TID => self.same_row_ids(both),
+                both => Ok(Expr::test(Kind::Same, both)),
+            },
         };
         Ok(Expr::all(left.into_iter().zip(right).map(pair).collect::<SqlResult<_>>()?))
     }
@@ -466,8 +477,14 @@ impl Binder<'_> {
                 });
             }
         };
-        // As in PostgreSQL, a column of an outer query counts as a constant.
         let items = self.exprs(list)?;
+        if value.ty == TID {
+            let items = items.into_iter().map(|item| self.comparable("=", item, Expr::null(TID)));
+            let items = items.map(|both| Ok(both?[0].clone())).collect::<SqlResult<_>>()?;
+            let array = self.plain_call("pg_array", items)?;
+            return self.row_id_in_array(value, "=", array, false);
+        }
+        // As in PostgreSQL, a column of an outer query counts as a constant.
         let is_outer = |col: &Col| self.facts[col.index()].level + 1 < self.levels.len();
         let (mut constants, mut others): (Vec<_>, Vec<_>) =
             items.into_iter().partition(|item| item.columns().iter().all(is_outer));
@@ -534,6 +551,10 @@ impl Binder<'_> {
         };
         let stand_in = self.as_element_of(Expr::null(element), &array);
         let [value, wanted] = self.comparable(symbol, value, stand_in)?;
+        if value.ty == TID {
+            let array = self.convert(array, array_of(TID)?, false)?;
+            return self.row_id_in_array(value, symbol, array, is_all);
+        }
         if op == if is_all { CompareOp::Ne } else { CompareOp::Eq }
             && let Some(items) = listed_items(&array)
         {
@@ -603,7 +624,7 @@ impl Binder<'_> {
         self.over_rows(left, symbol, (rel, right), kind, is_all)
     }
 
-    fn over_rows(
+    pub(super) fn over_rows(
         &mut self,
         left: Vec<Expr>,
         symbol: &str,
@@ -611,6 +632,9 @@ impl Binder<'_> {
         kind: SubqueryKind,
         is_all: bool,
     ) -> SqlResult<Expr> {
+        if (symbol, kind, is_all) == ("=", SubqueryKind::Any, false) && name_rows(&left, &right) {
+            return self.row_among(left, rel, right);
+        }
         let mut args = Vec::new();
         let mut operands = Vec::new();
         for (field, other) in left.into_iter().zip(&right) {

@@ -30,7 +30,7 @@ use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable,
 /// Views within views that a statement may read.
 const VIEWS_DEEP_MAX: usize = 100;
 
-/// The type of a row's stored key, which queries read as `ctid`.
+/// The type of a row's stored key.
 pub(super) const ROW_KEY: PgType = PgType::Simple(Simple::Tid);
 
 /// A column on which nothing can be granted, so reading it needs `SELECT` on the whole table.
@@ -280,7 +280,7 @@ impl<'a> Binder<'a> {
         // The key shows the values of the primary key, and the table those of the partition key.
         let guard = Some((access, WHOLE_TABLE));
         item.system.push(Attribute { guard, ..Attribute::new("tableoid", self.column(oid)) });
-        item.system.push(Attribute { guard, ..Attribute::new("ctid", self.column(key)) });
+        item.system.push(Attribute { guard, ..Attribute::new("ctid", self.ctid(key, version)?) });
         item.version =
             Some(Attribute { guard, ..Attribute::new(versions::NAME, self.column(version)) });
         item.stored =

@@ -411,6 +411,11 @@ impl Expr {
         self.contains(&|part| matches!(part.kind, Kind::Subquery(_) | Kind::Planned(..)))
     }
 
+    /// Whether the expression is a call of the built-in function with a name.
+    pub fn calls(&self, name: &str) -> bool {
+        matches!(&self.kind, Kind::Call(function) if function.0.name == name)
+    }
+
     /// Whether each evaluation may give another value, or has an effect.
     pub fn is_volatile(&self) -> bool {
         self.contains(&|part| match &part.kind {

@@ -26,6 +26,9 @@ impl CatalogChange {
             match codec::definition_in(write)? {
                 Some(Definition::Table(mut table)) => {
                     table.recorded_formats().for_each(|recorded| *recorded = format.min(*recorded));
+                    if !Feature::ColumnNumbers.is_in(format) {
+                        table.recorded.dropped_columns.clear();
+                    }
                     *write = codec::put_table(&table)?;
                 }
                 Some(Definition::Routine(def))

@@ -84,6 +84,7 @@ const NAMES: &[(Feature, &str)] = &[
          vector_l2_squared_distance vector_mul vector_negative_inner_product vector_sub",
     ),
     (Feature::CaseRules, "pg_ascii_pattern pg_initcap pg_lower pg_upper"),
+    (Feature::ColumnNumbers, "pg_ctid pg_numbered_tid pg_tid_key pg_tid_versions_agree"),
 ];
 
 /// The feature that came with a built-in name; `None` for an older name, or one that is not built

@@ -6,6 +6,7 @@ pub mod empty;
 pub mod foreign_keys;
 mod key_order;
 pub mod key_types;
+mod numbers;
 pub mod options;
 mod place_checks;
 pub mod places;
@@ -273,12 +274,6 @@ impl TableDef {
     /// The columns a client sees.
     pub fn visible_columns(&self) -> impl Iterator<Item = &ColumnDef> {
         self.columns.iter().filter(|c| !c.hidden)
-    }
-
-    /// `pg_attribute.attnum` of a column; 0 for a hidden one.
-    pub fn column_number(&self, column: &ColumnDef) -> i16 {
-        let place = self.visible_columns().position(|known| known.id == column.id);
-        place.and_then(|place| i16::try_from(place + 1).ok()).unwrap_or(0)
     }
 
     /// `pg_class.oid` of an index.

@@ -48,6 +48,9 @@ pub struct RecordedTable {
     /// How often the table was truncated. The stream of changes tells that from a rewrite by it.
     #[serde(skip_serializing_if = "is_empty")]
     pub truncations: u64,
+    /// The numbers that dropped columns had, in ascending order. No other column gets them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dropped_columns: Vec<i16>,
 }
 
 /// What is recorded of a column.

@@ -566,7 +566,7 @@ pub fn drop_column(
     let keys = table.foreign_keys.iter().map(|key| &key.name);
     let left: Vec<&String> = table.checks.iter().map(|check| &check.name).chain(keys).collect();
     table.valid_then.retain(|name| left.contains(&name));
-    table.columns.remove(at);
+    table.remove_column(at);
     Ok(())
 }
 

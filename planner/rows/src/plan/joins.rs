@@ -246,6 +246,17 @@ impl<'p, 'a> Search<'p, 'a> {
                 &side.columns,
             );
             let keys: Vec<Expr> = keys.into_iter().map(|[inner, _]| inner).collect();
+            // Groups have each key only once already, whatever else is asked of them.
+            if let Op::Aggregate { keys: grouped, sets: None, .. } = &side.rel.op
+                && grouped
+                    .iter()
+                    .all(|(col, _)| keys.iter().any(|key| key.as_column() == Some(*col)))
+                && !rest.is_empty()
+                && !keys.is_empty()
+                && side.requires != 0
+            {
+                return vec![whole];
+            }
             let share = self.planner.estimator.groups(&keys, whole.rows) / whole.rows;
             let is_keyed = !keys.is_empty() && rest.is_empty() && side.requires != 0;
             return Vec::from_iter(

@@ -4,6 +4,7 @@
 use quorate_bind::tree::{CompareOp, Expr, Kind, Op, Rel};
 use quorate_functions::cast::keeps_value;
 use quorate_functions::registry::{Code, Volatility};
+use quorate_functions::row_ids;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
@@ -262,6 +263,11 @@ fn rewritten(expr: &mut Expr) -> Option<Expr> {
         (Kind::Call(function), args) if function.0.is_strict && args.iter().any(is_null) => {
             Some(Expr::null(expr.ty))
         }
+        (Kind::Call(function), [ctid]) if ctid.calls(row_ids::CTID) => match function.0.name {
+            row_ids::KEY => Some(ctid.args.swap_remove(0)),
+            row_ids::NUMBERED => Some(std::mem::take(ctid)),
+            _ => None,
+        },
         (Kind::Compare(_), args) if args.iter().any(is_null) => Some(Expr::null(expr.ty)),
         (
             Kind::Compare(op @ (CompareOp::Eq | CompareOp::Ne)),

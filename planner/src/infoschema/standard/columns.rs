@@ -113,8 +113,8 @@ pub(in crate::infoschema) fn columns(about: &About<'_>, out: &mut Relation) {
         }
     }
     for table in about.base_tables() {
-        for numbered in (1..).zip(table.visible_columns()) {
-            add_defined(about, out, (table.id, &table.name), numbered);
+        for (number, column) in table.numbered_columns() {
+            add_defined(about, out, (table.id, &table.name), (number.into(), column));
         }
     }
     for view in about.views() {

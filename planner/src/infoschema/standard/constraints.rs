@@ -77,7 +77,7 @@ fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
 fn required_columns<'a>(about: &About<'a>) -> Vec<(&'a TableDef, QualifiedName, &'a str)> {
     let mut all = Vec::new();
     for table in about.base_tables() {
-        for (number, column) in (1..).zip(table.visible_columns()).filter(|(_, of)| !of.nullable) {
+        for (number, column) in table.numbered_columns().filter(|(_, of)| !of.nullable) {
             let name =
                 format!("{}_{}_{number}_not_null", about.namespace(&table.name), table.id.oid());
             all.push((&**table, table.name.with_local(&name), column.name.as_str()));

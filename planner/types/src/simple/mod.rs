@@ -14,7 +14,7 @@ pub mod object_ids;
 mod parts;
 pub mod procedure;
 pub mod range;
-mod row_key;
+pub mod row_id;
 pub mod search;
 pub mod system;
 pub mod transactions;
@@ -96,7 +96,7 @@ pub enum Simple {
     TxidSnapshot,
     /// `halfvec(n)`
     HalfVec(Option<u32>),
-    /// `tid`: the key of a row. No definition of the catalog holds it: no format has it.
+    /// `tid`: a version of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
 }
@@ -404,10 +404,10 @@ pub const RECORDS: &[Record] = &[
         kind: Kind::Own,
         order: Order::ByBytes,
         io: Io::Own(Functions {
-            parse: row_key::parse,
-            write: row_key::write,
-            receive: |_| None,
-            send: row_key::send,
+            parse: row_id::parse,
+            write: row_id::write,
+            receive: row_id::receive,
+            send: row_id::send,
         }),
     },
     ranges!(Range, Int4, "int4range", (3904, 3905)),
