@@ -115,6 +115,7 @@ features! {
     Meanings = 37, "the format whose functions have computed an index or a column";
     CaseRules = 38, "the case rules of collations, and the collations of fields";
     ColumnNumbers = 38, "the numbers of dropped columns";
+    DatabaseLimits = 38, "the CONNECTION LIMIT of a database";
 }
 
 /// The format of the first release.

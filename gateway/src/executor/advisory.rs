@@ -45,13 +45,13 @@ use quorate_kvclient::statement_info::StatementInfo;
 struct Count {
     exclusive: u32,
     shared: u32,
-    /// The lock is held until the transaction ends.
-    in_txn: bool,
+    /// The lock is held for the transaction, which had taken so many such locks before.
+    in_txn: Option<u64>,
 }
 
 impl Count {
     fn is_none(self) -> bool {
-        self.exclusive == 0 && self.shared == 0 && !self.in_txn
+        self.exclusive == 0 && self.shared == 0 && self.in_txn.is_none()
     }
 
     /// The mode in which the lock is held beyond the transaction.
@@ -81,6 +81,8 @@ struct State {
     slept: usize,
     /// The number of the last request before the running transaction.
     sequence_before: u64,
+    /// The number of the locks that the session has taken for its transactions.
+    taken_in_txn: u64,
     /// The statement has changed the session's locks.
     changed: bool,
     /// A task is reconfirming the held locks.
@@ -170,6 +172,15 @@ impl Advisory {
         self.watch();
     }
 
+    /// Counts a lock that was just granted for the transaction.
+    fn count_in_txn(&self, row: Bytes) {
+        let mut state = self.state.lock();
+        let number = state.taken_in_txn;
+        state.taken_in_txn += 1;
+        drop(state);
+        self.count(row, |count| count.in_txn = count.in_txn.or(Some(number)));
+    }
+
     /// Starts a statement that requests locks, or restarts it as a whole if `again` is set.
     pub fn begins(&self, info: StatementInfo, again: bool) {
         let mut state = self.state.lock();
@@ -237,7 +248,7 @@ impl Advisory {
         let row = row_of_table(table);
         let wait = if nowait { LockWait::NoWait } else { LockWait::Block };
         self.ask(row.clone(), LockStrength::Update, wait).await?;
-        self.count(row, |count| count.in_txn = true);
+        self.count_in_txn(row);
         Ok(())
     }
 
@@ -270,9 +281,9 @@ impl Advisory {
             return;
         }
         state.kept.clear();
-        if state.counts.values().any(|count| count.in_txn) {
+        if state.counts.values().any(|count| count.in_txn.is_some()) {
             state.sleeps.clear();
-            state.counts_mut().values_mut().for_each(|count| count.in_txn = false);
+            state.counts_mut().values_mut().for_each(|count| count.in_txn = None);
             state.counts_mut().retain(|_, count| !count.is_none());
         }
         drop(state);
@@ -435,11 +446,11 @@ impl Advisory {
             return Ok(false);
         }
         for row in older.into_iter().chain([row]) {
-            self.count(row, |count| match (asked.in_txn, asked.shared) {
-                (true, _) => count.in_txn = true,
-                (false, true) => count.shared += 1,
-                (false, false) => count.exclusive += 1,
-            });
+            match (asked.in_txn, asked.shared) {
+                (true, _) => self.count_in_txn(row),
+                (false, true) => self.count(row, |count| count.shared += 1),
+                (false, false) => self.count(row, |count| count.exclusive += 1),
+            }
         }
         Ok(true)
     }
@@ -499,6 +510,30 @@ impl Advisory {
 
 /// Releases the transaction-level locks when dropped.
 pub struct OfTransaction(Arc<Advisory>);
+
+impl OfTransaction {
+    /// The place of a savepoint among the locks of the transaction.
+    pub fn mark(&self) -> u64 {
+        self.0.state.lock().taken_in_txn
+    }
+
+    /// Releases the locks that the transaction has first taken after a mark.
+    pub fn release_since(&self, mark: u64) {
+        let mut state = self.0.state.lock();
+        if state.taken_in_txn == mark {
+            return;
+        }
+        let free = state.counts_mut().extract_if(.., |_, count| {
+            count.in_txn.take_if(|number| *number >= mark);
+            count.is_none()
+        });
+        let free = Vec::from_iter(free.map(|(row, _)| row));
+        drop(state);
+        if !free.is_empty() {
+            self.0.locks.release_keys(&free);
+        }
+    }
+}
 
 impl Drop for OfTransaction {
     fn drop(&mut self) {

@@ -95,6 +95,8 @@ use crate::monitor::cancel::Registration;
 pub struct Situation {
     /// The statement is one of several in a query text, which together form a transaction.
     pub in_list: bool,
+    /// The statement is an element of a `CREATE SCHEMA`, which fires the event triggers for all.
+    pub is_element: bool,
     /// The statement is an autocommit statement that is retried after a conflict.
     pub can_repeat: bool,
     /// The statement is being retried after a conflict, and this time locks the rows it changes.

@@ -41,7 +41,7 @@ pub(crate) fn role_id(catalog: &CatalogSnapshot, name: &str, is_open: bool) -> O
 ///
 /// # Errors
 /// `42501` if the role may not connect to the database or assume the requested role; `53300` if the
-/// role has reached its session limit.
+/// role or the database has reached its session limit.
 pub(super) fn begin_session(
     gateway: &Gateway,
     catalog: &Arc<CatalogSnapshot>,
@@ -60,6 +60,15 @@ pub(super) fn begin_session(
         let open = sessions.iter().filter(|(_, activity)| activity.has_user(&hello.user)).count();
         if open >= most as usize {
             let message = format!("too many connections for role \"{}\"", hello.user);
+            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+        }
+    }
+    let most = access.of(catalog.database()).and_then(|def| def.sessions_max);
+    if let Some(most) = most.filter(|_| !access.is_superuser(login_role)) {
+        let sessions = gateway.cancels.activities();
+        let open = sessions.iter().filter(|(_, activity)| activity.has_database(&hello.database));
+        if open.count() >= most as usize {
+            let message = format!("too many connections for database \"{}\"", hello.database);
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }
     }

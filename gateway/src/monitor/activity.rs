@@ -43,6 +43,11 @@ impl Activity {
         self.row.lock().user == user
     }
 
+    /// Whether the session is connected to this database.
+    pub fn has_database(&self, database: &str) -> bool {
+        self.row.lock().database == database
+    }
+
     /// Sets the application name.
     pub fn set_application(&self, application: &str) {
         application.clone_into(&mut self.row.lock().application);

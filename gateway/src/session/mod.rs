@@ -529,6 +529,7 @@ impl Session {
         let asked_at = self.retried_since.take().filter(|_| self.can_repeat);
         let situation = Situation {
             in_list: self.in_list,
+            is_element: false,
             can_repeat: self.can_repeat,
             had_conflict: asked_at.is_some(),
             asked_at,

@@ -3,10 +3,11 @@
 //! A resolved text names every type and relation that the binder found in it with its schema, so
 //! finding them again needs no binder.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_catalog::expressions::may_contain;
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::listed::{ListedDef, ListedKind};
 use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::{self, codec};
@@ -19,6 +20,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use crate::collations::CollationOp;
+use crate::extensions::{ExtensionOp, uses};
 use crate::listed::{ListedAction, ListedOp};
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
@@ -36,6 +38,8 @@ struct Search<'a> {
     before: &'a CatalogSnapshot,
     op: &'a DdlOp,
     gone: BTreeSet<ObjectId>,
+    /// The extensions among those objects, by their names.
+    extensions: BTreeMap<&'a str, ObjectId>,
     /// Each dependent in words, with what it depends on.
     found: Vec<(String, ObjectId)>,
 }
@@ -52,6 +56,27 @@ impl Search<'_> {
         self.before.named_in(sql).intersection(&self.gone).next().copied()
     }
 
+    fn dropped_extension(&self, used: impl IntoIterator<Item = &'static str>) -> Option<ObjectId> {
+        used.into_iter().find_map(|name| self.extensions.get(name).copied())
+    }
+
+    /// The dropped extension that a reference needs.
+    fn needed_extension(&self, part: Part, target: &Target<'_>) -> Option<ObjectId> {
+        match (part, target) {
+            _ if self.extensions.is_empty() => None,
+            (Part::QueryColumn(column), Target::Object(table)) => {
+                let column = self.before.table_by_id(**table)?.column(column)?;
+                self.dropped_extension(uses::of_type(column.ty))
+            }
+            (_, Target::Type(ty, _)) => self.dropped_extension(uses::of_type(**ty)),
+            (_, Target::Text(sql, text)) => {
+                let pieces = text.binding_pieces(sql).into_iter();
+                self.dropped_extension(pieces.flat_map(|sql| uses::in_text(self.before, sql)))
+            }
+            _ => None,
+        }
+    }
+
     /// The dropped table whose rows the values of a type contain.
     fn dropped_rows_in(&self, ty: PgType) -> Option<ObjectId> {
         let mut tables = types::rows::named_rows(ty).into_iter();
@@ -62,6 +87,7 @@ impl Search<'_> {
     /// dealt with the columns and types that are made of it.
     fn dropped_target(&self, part: Part, target: &Target<'_>) -> Option<ObjectId> {
         match (part, target) {
+            _ if let Some(id) = self.needed_extension(part, target) => Some(id),
             // A type or a collation takes its columns with it, and thus their readers.
             (Part::QueryColumn(column), Target::Object(table)) => {
                 let column = self.before.table_by_id(**table)?.column(column)?;
@@ -192,6 +218,13 @@ impl Search<'_> {
                 }
             }
         }
+        for index in table.shown_indexes().filter(|_| !self.extensions.is_empty()) {
+            let needed = self.dropped_extension(uses::of_index(table, index));
+            if let Some(needed) = needed.filter(|_| left.index(index.id).is_some()) {
+                left.indexes.retain(|other| other.id != index.id);
+                self.found.push((format!("index {}", index.name.local()), needed));
+            }
+        }
         left.forget_unused_parts();
         if left == *table {
             return Ok(());
@@ -273,7 +306,8 @@ impl Search<'_> {
         let tables = names.flat_map(|name| before.tables_naming(name.local()));
         let of_tables = tables.filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         let of_types = before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
-        if !of_tables.chain(of_types).any(|sql| self.dropped_in(&sql).is_some())
+        if self.extensions.is_empty()
+            && !of_tables.chain(of_types).any(|sql| self.dropped_in(&sql).is_some())
             && before.stored_types().all(|ty| self.dropped_rows_in(ty).is_none())
             && self.gone.iter().all(|id| before.linked(Link::Calls(*id)).next().is_none())
         {
@@ -297,6 +331,7 @@ impl DdlOp {
             | Self::Collation(CollationOp::Drop { cascade, .. })
             | Self::Listed(ListedOp { action: ListedAction::Drop { cascade, .. }, .. })
             | Self::Schema(SchemaOp::Drop { cascade, .. }) => Some(*cascade),
+            Self::Extension(ExtensionOp::Drop { cascade: true, .. }) => Some(true),
             Self::Type(TypeOp::Drop { mode, .. }) => Some(mode.cascade),
             // A column takes its sequence with it.
             Self::Table(TableOp::Alter { alterations, .. }) => {
@@ -321,7 +356,11 @@ impl DdlOp {
         let gone = deleted.filter_map(|write| codec::object_in(&write.key));
         let gone: BTreeSet<ObjectId> = gone.filter(|id| before.name_by_id(*id).is_some()).collect();
         let Some(cascades) = self.cascades().filter(|_| !gone.is_empty()) else { return Ok(()) };
-        let mut search = Search { before, op: self, gone, found: Vec::new() };
+        let is_extension = |def: &&ListedDef| def.kind() == ListedKind::Extension;
+        let extensions = gone.iter().filter_map(|id| before.listed_by_id(*id).filter(is_extension));
+        let extensions = extensions.filter(|_| matches!(self, Self::Extension(_)));
+        let extensions = extensions.map(|def| (def.name.local(), def.id)).collect();
+        let mut search = Search { before, op: self, gone, extensions, found: Vec::new() };
         search.queries(change);
         search.row_filters(change)?;
         search.parts(change)?;

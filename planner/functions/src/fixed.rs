@@ -82,17 +82,6 @@ pub(crate) fn define(all: &mut Registry) {
         Ok(oids.iter().map(name).collect::<Result<Vec<_>, _>>()?.join(", ").into())
     });
     all.constant("pg_tablespace_location(...) text", String::new().into());
-    // The objects of these kinds that the catalog lists are in `pg_catalog`, which is always
-    // searched.
-    all.add(
-        [
-            "pg_conversion_is_visible|pg_operator_is_visible|pg_opfamily_is_visible(oid) bool",
-            "pg_ts_config_is_visible|pg_ts_dict_is_visible|pg_ts_parser_is_visible(oid) bool",
-            "pg_ts_template_is_visible(oid) bool",
-            "pg_collation_is_visible|pg_opclass_is_visible(oid) bool",
-        ],
-        |_, args| Ok(if is_built_in(args[0].int()?) { Datum::Bool(true) } else { Datum::Null }),
-    );
     all.constant("pg_statistics_obj_is_visible(...) bool", Datum::Null);
     all.add("pg_is_wal_replay_paused() bool volatile", |_, _| {
         Err(SqlError::new(
@@ -107,7 +96,7 @@ pub(crate) fn define(all: &mut Registry) {
     all.add("pg_safe_snapshot_blocking_pids(int4) int4[] volatile", |_, _| {
         PgArray::of(Vec::new()).datum(PgType::Int4)
     });
-    all.constant("pg_notification_queue_usage() float8", Datum::Null);
+    all.constant("pg_notification_queue_usage() float8", Datum::Float8(0.0));
     let of_any = |_, args: &[Arg]| {
         let [Arg { ty, .. }] = args else { return Ok(None) };
         let ty = if *ty == PgType::Unknown { PgType::Text } else { *ty };

@@ -23,6 +23,19 @@ pub const OF_OBJECTS: [&str; 4] = [
     "pg_get_object_address",
 ];
 
+/// Functions that tell whether a name needs no schema, each with the table of its objects.
+pub const OF_VISIBILITY: [(&str, &str); 9] = [
+    ("pg_collation_is_visible", "pg_collation"),
+    ("pg_conversion_is_visible", "pg_conversion"),
+    ("pg_opclass_is_visible", "pg_opclass"),
+    ("pg_operator_is_visible", "pg_operator"),
+    ("pg_opfamily_is_visible", "pg_opfamily"),
+    ("pg_ts_config_is_visible", "pg_ts_config"),
+    ("pg_ts_dict_is_visible", "pg_ts_dict"),
+    ("pg_ts_parser_is_visible", "pg_ts_parser"),
+    ("pg_ts_template_is_visible", "pg_ts_template"),
+];
+
 /// Functions that tell what can be done with a relation or an access method.
 pub const OF_PROPERTIES: [&str; 6] = [
     "pg_partition_root",
@@ -110,4 +123,7 @@ pub(crate) fn define(all: &mut Registry) {
         "pg_settings_get_flags(text) text[] stable",
     ];
     all.define(definitions, None, &Code::Session);
+    for (name, _) in OF_VISIBILITY {
+        all.define(format!("{name}(oid) bool stable"), None, &Code::Session);
+    }
 }

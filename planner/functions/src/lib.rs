@@ -33,6 +33,7 @@ pub mod row_ids;
 pub mod search;
 pub mod session;
 pub mod sets;
+pub mod sort_keys;
 pub mod terms;
 pub mod text;
 pub mod time;
@@ -82,6 +83,7 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     hashes::define,
     positions::define,
     row_ids::define,
+    sort_keys::define,
     inquiries::define,
     transactions::define,
     replication::define,

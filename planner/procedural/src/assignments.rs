@@ -87,6 +87,17 @@ impl Activation {
         }
     }
 
+    /// Checks the fields of a variable's new row against their domains.
+    async fn check_fields(&mut self, variable: VariableId, row: &Value) -> SqlResult<()> {
+        let Content::Fields(values) = &row.content else { return Ok(()) };
+        let compiled = Arc::clone(&self.compiled);
+        for (place, field) in &compiled.domain_fields[variable] {
+            let value = values.get(*place).cloned().unwrap_or(Datum::Null);
+            Box::pin(self.converted((value, field.ty), field)).await?;
+        }
+        Ok(())
+    }
+
     fn put(&mut self, variable: VariableId, value: Value) -> SqlResult<()> {
         let declared = &self.compiled.program.variables[variable];
         if declared.is_not_null && matches!(value.content, Content::Scalar(Datum::Null)) {
@@ -127,6 +138,11 @@ impl Activation {
                         .await?
                     }
                 };
+                let mut checked = compiled.domain_fields[*variable].iter();
+                let value = match checked.find(|(known, _)| *known == place) {
+                    Some((_, field)) => self.converted((value, ty), field).await?,
+                    None => value,
+                };
                 let bytes = value.length();
                 self.values[*variable].fields_mut(row)[place] = value;
                 return self.charge_for(bytes);
@@ -156,6 +172,7 @@ impl Activation {
                 ));
             }
         };
+        self.check_fields(*variable, &new).await?;
         self.put(*variable, new)
     }
 
@@ -234,7 +251,9 @@ impl Activation {
             Some((variable, row)) => {
                 let row = row.map_or_else(|| record_of(of), Ok)?;
                 let content = Content::Fields(self.fields(values, row).await?);
-                self.put(variable, Value { ty: row.ty(), content })
+                let value = Value { ty: row.ty(), content };
+                self.check_fields(variable, &value).await?;
+                self.put(variable, value)
             }
             None => self.store_each(targets, values).await,
         }

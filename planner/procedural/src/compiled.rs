@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use quorate_bind::Declared;
 use quorate_bind::tree::RoutineCall;
+use quorate_catalog::ObjectId;
 use quorate_catalog::names::Names;
 use quorate_catalog::routines::{Language, RoutineDef};
 use quorate_commands::StatementKind;
+use quorate_syntax::reader::Reader;
+use quorate_syntax::tokens::tokenize;
 use quorate_types::collation::{Bytewise, CollationId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
@@ -23,6 +26,9 @@ pub struct Compiled {
     pub(crate) program: Program,
     /// The types of the variables.
     pub(crate) declared: Vec<Declared>,
+    /// For each variable that holds a row of a table: the places and the types of the fields that
+    /// have a domain.
+    pub(crate) domain_fields: Vec<Vec<(usize, Declared)>>,
     /// For each variable, whether it is a scalar that needs no check of its own.
     pub(crate) is_plain: Vec<bool>,
     pub(crate) result: Declared,
@@ -73,6 +79,27 @@ fn type_of(
             }
         }
     })
+}
+
+/// The fields with a domain, if a variable has the row type of a table.
+fn domain_fields(source: &TypeSource, ty: PgType, host: &dyn Host) -> Vec<(usize, Declared)> {
+    let context = host.context();
+    let names = Names::new(context.catalog, context.path);
+    let named = |parts: &[String]| context.catalog.id_of_relation(&names.existing(parts).ok()?);
+    let table = match source {
+        _ if RowType::in_type(ty).is_none() => None,
+        TypeSource::Row(relation) => named(relation),
+        TypeSource::Written(text) => name_in(text).and_then(|parts| named(&parts)),
+        _ => ObjectId::of_oid(ty.oid()),
+    };
+    let columns = table.map(|id| context.catalog.columns_by_id(id)).unwrap_or_default();
+    let fields =
+        columns.into_iter().map(|column| Declared { ty: column.ty, domain: column.domain });
+    fields.enumerate().filter(|(_, field)| field.domain.is_some()).collect()
+}
+
+fn name_in(text: &str) -> Option<Vec<String>> {
+    Reader::new(&tokenize(text).ok()?, text).parts().ok()
 }
 
 /// The collation of a variable: its own, that of its model or domain, or that of the arguments.
@@ -149,7 +176,10 @@ impl Compiled {
                 !variable.is_not_null && *ty != PgType::Unknown && RowType::in_type(*ty).is_none()
             })
             .collect();
-        Ok(Self { def, program, declared, is_plain, result, plans })
+        let typed = program.variables.iter().zip(&declared);
+        let domain_fields =
+            typed.map(|(variable, of)| domain_fields(&variable.ty, of.ty, host)).collect();
+        Ok(Self { def, program, declared, domain_fields, is_plain, result, plans })
     }
 
     /// The names in PL/pgSQL are looked up only when a statement runs.

@@ -15,6 +15,8 @@ const TABLESPACE_OID: u32 = 1663;
 pub(super) fn pg_database(about: &About<'_>, out: &mut Relation) {
     for (id, name) in about.catalog.all_databases(about.database) {
         let locale = about.catalog.locale_of(id);
+        let sessions_max =
+            about.catalog.access().of(On::Database(id)).and_then(|def| def.sessions_max);
         let icu = locale.and_then(|locale| locale.icu.as_ref());
         out.add(row! {
             oid: id.oid(),
@@ -23,7 +25,7 @@ pub(super) fn pg_database(about: &About<'_>, out: &mut Relation) {
             encoding: UTF8_ENCODING,
             datlocprovider: if icu.is_some() { 'i' } else { 'c' },
             datallowconn: true,
-            datconnlimit: -1,
+            datconnlimit: sessions_max.map_or(-1, u32::cast_signed),
             dattablespace: TABLESPACE_OID,
             datcollate: locale.map_or("C", |locale| &locale.collate),
             datctype: locale.map_or("C.UTF-8", |locale| &locale.ctype),

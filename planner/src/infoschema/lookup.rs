@@ -37,6 +37,11 @@ impl Entry {
         Self::all(context, table, "oid", &Datum::Int(oid.into())).pop()
     }
 
+    /// The name of the first column that ends in this way.
+    pub fn column(&self, ending: &str) -> Option<&str> {
+        self.table.columns.iter().map(|(name, _)| name.as_str()).find(|name| name.ends_with(ending))
+    }
+
     /// The first column whose name ends in this way.
     fn value(&self, ending: &str) -> Option<&Datum<'static>> {
         self.values.get(self.table.columns.iter().position(|(name, _)| name.ends_with(ending))?)

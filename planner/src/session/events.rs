@@ -16,6 +16,7 @@ use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_ddl::DdlOp;
+use quorate_ddl::tables::{Alteration, TableOp};
 use quorate_rows::Run;
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
@@ -133,6 +134,15 @@ fn described(object: &Object, found: &Identity) -> Value {
     })
 }
 
+/// The partitioned table of an `ATTACH PARTITION` or a `DETACH PARTITION`.
+fn parent_in(op: &DdlOp) -> Option<&QualifiedName> {
+    let DdlOp::Table(TableOp::Alter { alterations, .. }) = op else { return None };
+    match alterations.first()? {
+        Alteration::Attach(parent, _) | Alteration::Detach(parent) => Some(parent),
+        _ => None,
+    }
+}
+
 /// What a statement has done.
 #[derive(Debug, Default)]
 pub struct Report {
@@ -170,6 +180,13 @@ impl Report {
         }
         if matches!(&*report.tag, "GRANT" | "REVOKE") {
             report.commands.push(json!({ "tag": report.tag }));
+        } else if let Some(id) = parent_in(op).and_then(|name| after.id_of_relation(name)) {
+            let parent = &new.0[&(id, Part::Whole)];
+            if let Some(found) = identity(after, parent)? {
+                let mut row = described(parent, &found);
+                row["tag"] = report.tag.clone().into();
+                report.commands.push(row);
+            }
         } else if !report.tag.starts_with("DROP") {
             report.add_commands((&old, &new), after, &named)?;
         }
@@ -212,6 +229,11 @@ impl Report {
             let Some(found) = identity(catalog, object)? else { continue };
             let tag = match known {
                 _ if is_comment || self.is_about(&found, named) => self.tag.clone(),
+                None if found.kind == "schema"
+                    && found.names.iter().any(|name| is_temporary(name)) =>
+                {
+                    continue;
+                }
                 None => format!("CREATE {}", found.kind.to_uppercase()),
                 Some(_) => continue,
             };

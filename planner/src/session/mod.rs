@@ -32,6 +32,7 @@ mod server;
 pub mod settings;
 mod statistics;
 pub mod subscriptions;
+mod visibility;
 
 use std::sync::Arc;
 
@@ -291,6 +292,11 @@ impl Session for SessionValues {
             name if inquiries::OF_OBJECTS.contains(&name) => identities::call(self, call, args),
             name if inquiries::OF_PROPERTIES.contains(&name) => {
                 Ok(properties::call(self, name, args))
+            }
+            name if let Some((_, table)) =
+                inquiries::OF_VISIBILITY.iter().find(|entry| entry.0 == name) =>
+            {
+                Ok(visibility::call(self, table, &args[0]))
             }
             name if inquiries::OF_SERVER.contains(&name) => return server::call(self, name, args),
             name if names::OF_ROUTINES.contains(&name) => routines::call(self, name, args),

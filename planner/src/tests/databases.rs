@@ -41,6 +41,7 @@ fn databases_have_tables_of_one_name() {
         name: name.clone(),
         template: None,
         owner: None,
+        sessions_max: None,
         locale: None,
         warnings: vec![],
     };
@@ -72,6 +73,7 @@ fn a_change_is_applied_to_the_databases_and_shares_the_other_definitions() {
         name: "shop".into(),
         template: None,
         owner: None,
+        sessions_max: None,
         locale: None,
         warnings: vec![],
     };

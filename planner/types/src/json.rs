@@ -1,5 +1,6 @@
 //! JSON: reading, and the forms that `jsonb` has: its text, and bytes that order as its values do.
 
+use crate::collation::Collated;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::numeric::Numeric;
 use crate::watchdog;
@@ -392,15 +393,18 @@ impl Json {
     }
 
     /// Appends bytes that order as PostgreSQL orders `jsonb`.
-    fn write_key(&self, outermost: bool, out: &mut Vec<u8>) {
+    fn write_key(&self, outermost: bool, order: Option<Collated>, out: &mut Vec<u8>) {
         let bytes = |text: &str, out: &mut Vec<u8>| {
             // No text of `jsonb` has a zero byte.
-            out.extend(text.bytes().chain([0]));
+            match order {
+                Some(order) => out.extend(order.key(text.as_bytes()).into_iter().chain([0])),
+                None => out.extend(text.bytes().chain([0])),
+            }
         };
         match self {
             Self::Array(items) if items.is_empty() && outermost => out.push(1),
             Self::Null => out.push(2),
-            Self::Moment(moment) => Self::String(moment.text()).write_key(outermost, out),
+            Self::Moment(moment) => Self::String(moment.text()).write_key(outermost, order, out),
             Self::String(value) => {
                 out.push(3);
                 bytes(value, out);
@@ -413,14 +417,14 @@ impl Json {
             Self::Array(items) => {
                 out.push(6);
                 out.extend_from_slice(&(items.len() as u32).to_be_bytes());
-                items.iter().for_each(|item| item.value.write_key(false, out));
+                items.iter().for_each(|item| item.value.write_key(false, order, out));
             }
             Self::Object(pairs) => {
                 out.push(7);
                 out.extend_from_slice(&(pairs.len() as u32).to_be_bytes());
                 for (key, node) in pairs {
                     bytes(key, out);
-                    node.value.write_key(false, out);
+                    node.value.write_key(false, order, out);
                 }
             }
         }
@@ -429,8 +433,13 @@ impl Json {
 
 /// What a `jsonb` text is compared by.
 pub fn key(text: &[u8]) -> SqlResult<Vec<u8>> {
+    key_under(None, text)
+}
+
+/// The same, with its strings in the order of a collation.
+pub fn key_under(order: Option<Collated>, text: &[u8]) -> SqlResult<Vec<u8>> {
     let mut out = Vec::new();
-    parse(string(text)?)?.value.write_key(true, &mut out);
+    parse(string(text)?)?.value.write_key(true, order, &mut out);
     Ok(out)
 }
 

@@ -61,6 +61,14 @@ async fn one_session_at_a_time_has_a_lock() {
     })
     .await;
 
+    // `ROLLBACK TO` releases only the locks that were first taken after its savepoint.
+    let nested = "BEGIN; SELECT pg_advisory_xact_lock(10); SAVEPOINT s;
+        SELECT pg_advisory_xact_lock(10), pg_advisory_xact_lock(11); ROLLBACK TO s";
+    one.batch_execute(nested).await.expect("free");
+    other.batch_execute("SELECT pg_advisory_xact_lock(11)").await.expect("it is released");
+    assert!(!ask(&other, "SELECT pg_try_advisory_xact_lock(10)").await);
+    one.batch_execute("COMMIT").await.expect("committed");
+
     // Row locks and advisory locks can form one deadlock.
     let make = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
     one.batch_execute(make).await.expect("made");

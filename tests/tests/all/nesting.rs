@@ -302,3 +302,21 @@ async fn children_block_only_what_may_remove_their_parent() {
         }
     }
 }
+
+/// Outside a block too, so that the table does not end without the row.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_insert_does_not_skip_a_row_that_is_being_deleted() {
+    let database = Database::create().await;
+    let connect = async |node| bank::connect(&database.url(node)).await.expect("it answers");
+    let deleter = connect(0).await;
+    let inserter = connect(1).await;
+    let schema = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
+    deleter.batch_execute(schema).await.expect("made");
+    deleter.batch_execute("BEGIN; DELETE FROM t").await.expect("deleted");
+    inserter.batch_execute("SET lock_timeout = '100ms'").await.expect("set");
+    let insert = "INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING";
+    assert_eq!(sqlstate(&inserter.execute(insert, &[]).await.expect_err("it waits")), "55P03");
+    deleter.batch_execute("COMMIT").await.expect("committed");
+    inserter.batch_execute("RESET lock_timeout").await.expect("reset");
+    assert_eq!(inserter.execute(insert, &[]).await.expect("the key is free"), 1);
+}

@@ -89,3 +89,21 @@ async fn waiters_for_a_lock_hold_nobody_up_and_a_full_queue_refuses() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_has_its_own_limit_of_connections() {
+    let _permit = permit::light().await;
+    let cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let url = cluster.url(0);
+    let admin = connect(&url).await.expect("it answers");
+    for sql in ["CREATE ROLE app LOGIN", "CREATE DATABASE narrow CONNECTION LIMIT 1"] {
+        admin.batch_execute(sql).await.expect(sql);
+    }
+    let as_admin = format!("{}/narrow", url.rsplit_once('/').expect("a database").0);
+    let as_app = as_admin.replacen("quorate@", "app@", 1);
+    let _first = connect(&as_app).await.expect("the first connection");
+    assert_eq!(sqlstate(&connect(&as_app).await.expect_err("the second one")), "53300");
+    connect(&as_admin).await.expect("a superuser has no limit");
+    admin.batch_execute("ALTER DATABASE narrow CONNECTION LIMIT = -1").await.expect("lifted");
+    connect(&as_app).await.expect("the limit is gone");
+}

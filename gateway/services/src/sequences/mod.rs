@@ -23,6 +23,7 @@ use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use quorate_kvclient::grants::Grants;
 use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::roles::privileges::check_schema;
 use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
 use quorate_planner::catalog::sequences::decode_state;
@@ -313,6 +314,7 @@ pub struct Access {
     newer: Option<Arc<CatalogSnapshot>>,
     session: Arc<SessionSequences>,
     role: ObjectId,
+    is_read_only: bool,
     /// The statement's transaction, and the sequences that it has restarted.
     restarted: Option<(Arc<Txn>, Vec<ObjectId>)>,
 }
@@ -331,7 +333,15 @@ impl Access {
         session: Arc<SessionSequences>,
         role: ObjectId,
     ) -> Self {
-        Self { sequences, catalog, newer: None, session, role, restarted: None }
+        Self {
+            sequences,
+            catalog,
+            newer: None,
+            session,
+            role,
+            is_read_only: false,
+            restarted: None,
+        }
     }
 
     /// Also checks rights in a newer catalog.
@@ -412,6 +422,21 @@ fn no_value(message: String) -> SqlError {
 }
 
 impl Access {
+    /// The same access in a transaction that may be read-only.
+    #[must_use]
+    pub fn read_only_if(self, is_read_only: bool) -> Self {
+        Self { is_read_only, ..self }
+    }
+
+    /// As in PostgreSQL, a read-only transaction may change a temporary sequence.
+    fn check_may_change(&self, def: &SequenceDef, function: &str) -> Result<(), SqlError> {
+        if self.is_read_only && !is_temporary(def.name.schema()) {
+            let message = format!("cannot execute {function}() in a read-only transaction");
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
+        Ok(())
+    }
+
     /// Records a value for `currval` and `lastval`.
     fn given(&self, sequence: ObjectId, value: i64) -> Datum<'static> {
         let mut shared = self.session.last.lock();
@@ -449,6 +474,7 @@ impl SequenceAccess for Access {
 
     fn next(self: Arc<Self>, of: SequenceName<'_>, is_identity: bool) -> Result<Reply, SqlError> {
         let def = if is_identity { self.find(of)? } else { self.find_for(of, NEXT)? };
+        self.check_may_change(def, "nextval")?;
         let sequences = &self.sequences;
         let is_shared = self.keeper(def).is_none();
         let has_counter = is_shared && sequences.has_counter(def);
@@ -521,6 +547,7 @@ impl SequenceAccess for Access {
             return Err(SqlError::internal("setval cannot be undone"));
         }
         let def = self.find_for(of, Rights::UPDATE)?.clone();
+        self.check_may_change(&def, "setval")?;
         def.check(value)?;
         self.session.ahead.clear();
         let state = SequenceState { last: value, called };

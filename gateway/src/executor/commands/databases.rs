@@ -6,9 +6,12 @@ use quorate_kvclient::runtime;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::ddl::BoundDdl;
 use quorate_planner::ddl::databases::DatabaseOp;
+use quorate_planner::ddl::roles::RoleOp;
+use quorate_planner::ddl::{DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::watchdog::Interrupt as _;
+use quorate_proto::Feature;
 use quorate_proto::pb;
 
 use crate::executor::Executor;
@@ -34,6 +37,23 @@ impl Executor {
             }
             DatabaseOp::Drop { name, .. } => self.refuse_subscribed(name).await,
         }
+    }
+
+    /// Sets the `CONNECTION LIMIT` of a database that was just created.
+    pub(super) async fn limit_new_database(&mut self, op: &DatabaseOp) -> Result<(), SqlError> {
+        let DatabaseOp::Create { name, sessions_max: sessions_max @ Some(_), .. } = op else {
+            return Ok(());
+        };
+        if !self.gateway.cluster.has(Feature::DatabaseLimits).await? {
+            let format = Feature::DatabaseLimits.format();
+            let message = format!("CONNECTION LIMIT is ignored, because it needs format {format}");
+            self.notices.note(&SqlError::new(SqlState::WARNING, message));
+            return Ok(());
+        }
+        let limit = RoleOp::LimitDatabase { database: name.clone(), sessions_max: *sessions_max };
+        let limit = DdlOp::Role(limit);
+        let bound = self.privileges().issued(&self.settings, &limit, Origin::Written, false)?;
+        self.change_schema(bound).await.map(drop)
     }
 
     /// Refuses to rename a database whose tables a schedule names. The schedule would fail, or back

@@ -25,6 +25,7 @@ use quorate_services::schema::in_block::Block;
 use quorate_services::schema::password;
 
 use crate::executor::Executor;
+use crate::executor::Situation;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::transaction::{Open, State};
@@ -133,6 +134,9 @@ impl Executor {
             let owner = op.maker(&self.txn.catalog(), self.privileges().role)?;
             self.create_elements(name, owner, elements).await?;
         }
+        if let DdlOp::Database(database) = op {
+            Box::pin(self.limit_new_database(database)).await?;
+        }
         if is_new {
             self.temporary.made(op, &self.txn.catalog());
         }
@@ -165,7 +169,8 @@ impl Executor {
                         op.resolve_names(Names::new(&catalog, &path))?;
                         op.check_is_element_of(schema)?;
                     }
-                    self.command_for_routine(statement, &overrides).await?;
+                    let situation = Situation { is_element: true, ..Situation::default() };
+                    self.nested_command(statement, &overrides, situation).await?;
                 }
                 Ok(())
             };

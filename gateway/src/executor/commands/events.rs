@@ -25,7 +25,10 @@ impl Executor {
     pub(super) fn event_triggers(&self, op: &DdlOp) -> Vec<EventTrigger> {
         let catalog = self.txn.catalog();
         let all = catalog.fired_by(op.tag(), self.settings.cached().is_replica);
-        all.into_iter().filter(|_| op.fires_events()).cloned().collect()
+        all.into_iter()
+            .filter(|_| op.fires_events() && !self.situation.is_element)
+            .cloned()
+            .collect()
     }
 
     /// Runs a statement and its triggers in one transaction. A concurrent index build commits by

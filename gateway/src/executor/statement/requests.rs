@@ -247,6 +247,16 @@ impl Executor {
         statement: Statement,
         overrides: &Overrides,
     ) -> Result<Response, SqlError> {
+        self.nested_command(statement, overrides, Situation::default()).await
+    }
+
+    /// Runs a command inside the running statement.
+    pub(crate) async fn nested_command(
+        &mut self,
+        statement: Statement,
+        overrides: &Overrides,
+        situation: Situation,
+    ) -> Result<Response, SqlError> {
         let (outer, notice_count) = (self.txn.running()?.txn.clone(), self.notices.count());
         outer.keep_all_locks();
         // A replay of the block would not repeat the command's effects on the session.
@@ -266,7 +276,7 @@ impl Executor {
             .iter()
             .try_for_each(|(name, value)| self.settings.set(name, Some(value), true, true))
         {
-            Ok(()) => self.run_to_end(statement).await,
+            Ok(()) => self.run_to_end(statement, situation).await,
             Err(error) => Err(error),
         };
         if !self.settings.wants_notice("NOTICE") && saved.is_some() {
@@ -282,9 +292,13 @@ impl Executor {
         response
     }
 
-    async fn run_to_end(&mut self, statement: Statement) -> Result<Response, SqlError> {
+    async fn run_to_end(
+        &mut self,
+        statement: Statement,
+        situation: Situation,
+    ) -> Result<Response, SqlError> {
         let prepared = self.prepare(statement, &[]).await?;
-        let situation = Situation { in_list: true, is_text: true, ..Situation::default() };
+        let situation = Situation { in_list: true, is_text: true, ..situation };
         let (tag, rows) = match self.run(&prepared, Vec::new(), situation).await? {
             Outcome::Rows(rows) => (String::new(), Some(rows)),
             Outcome::Command { tag, rows } => (tag, rows),

@@ -400,6 +400,7 @@ impl Executor {
                     role,
                 )
                 .with_rights_of(newer)
+                .read_only_if(self.restrictions().read_only)
                 .after_restarts(&open.txn, &open.schema.restarted),
             )),
             notify: Some(open.notifications.clone()),

@@ -40,7 +40,6 @@ pub(crate) struct Open {
     /// The notifications to send at commit.
     pub(crate) notifications: Arc<PendingNotifications>,
     /// Releases the transaction-level advisory locks when dropped.
-    #[expect(dead_code, reason = "it is there to be dropped")]
     pub(crate) advisory: OfTransaction,
 }
 

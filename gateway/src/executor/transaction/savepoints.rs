@@ -17,6 +17,7 @@ pub(crate) struct Savepoint {
     mark: WorkMark,
     row_lock_count: usize,
     table_lock_count: usize,
+    advisory_lock_count: u64,
     hold_count: usize,
     settings: Saved,
     schema: PendingSchema,
@@ -28,6 +29,7 @@ impl Savepoint {
     pub(crate) fn release_locks_since(&self, open: &Open) {
         open.txn.unlock_since(self.row_lock_count);
         if open.holds.count() == self.hold_count {
+            open.advisory.release_since(self.advisory_lock_count);
             let released = open.usage.locks.back_to(self.table_lock_count);
             // A serializable transaction checks at commit even the reads that it has rolled back.
             if !released.is_empty() && open.txn.isolation() != IsolationLevel::Serializable {
@@ -80,6 +82,7 @@ impl Transaction {
             mark: open.mark(true),
             row_lock_count: open.txn.row_lock_count(),
             table_lock_count: open.usage.locks.mark(),
+            advisory_lock_count: open.advisory.mark(),
             hold_count: open.holds.count(),
             settings: settings.saved(),
             schema: open.schema.clone(),

@@ -1,8 +1,9 @@
 //! Gives texts the type of their collation wherever they are ordered.
 
+use quorate_functions::sort_keys::{JSONB_KEY, SORT_KEY};
 use quorate_types::collation::{Collated, CollationId};
 use quorate_types::error::SqlResult;
-use quorate_types::{PgType, RowType};
+use quorate_types::{PgType, RowType, Simple};
 
 use super::Binder;
 use super::derivation::mismatch;
@@ -65,8 +66,27 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// What a query sorts a value by, if its type's own keys have another order than PostgreSQL's.
+    /// The expressions of indexes and generated columns keep that order.
+    pub(super) fn sorted_by(&mut self, value: Expr) -> SqlResult<Expr> {
+        match (value.ty, self.locale) {
+            _ if self.reader.is_fixed => Ok(value),
+            (PgType::Simple(Simple::Hstore | Simple::TsQuery), _) => {
+                self.plain_call(SORT_KEY, vec![value])
+            }
+            (PgType::Jsonb, Some(order)) => {
+                self.plain_call(JSONB_KEY, vec![value, Expr::constant(String::new(), order.ty())])
+            }
+            _ => Ok(value),
+        }
+    }
+
     pub(super) fn ordered_keys(&mut self, keys: Vec<SortKey>) -> SqlResult<Vec<SortKey>> {
-        keys.into_iter().map(|key| Ok(SortKey { expr: self.ordered(key.expr)?, ..key })).collect()
+        let ordered = |key: SortKey| {
+            let value = self.ordered(key.expr)?;
+            Ok(SortKey { expr: self.sorted_by(value)?, ..key })
+        };
+        keys.into_iter().map(ordered).collect()
     }
 
     /// Orders the argument of `min` or `max`, and returns the type of the result then.

@@ -322,6 +322,7 @@ impl Binder<'_> {
                     place,
                     match value {
                         Some(value) => self.assign(value, column.ty, &column.name)?,
+                        None if self.lacks_default_in_view(def, column) => Expr::null(column.ty),
                         None => self.default_of(column)?,
                     },
                 ));

@@ -260,7 +260,12 @@ impl Binder<'_> {
     pub(super) fn compare(&mut self, op: CompareOp, left: Expr, right: Expr) -> SqlResult<Expr> {
         match self.comparable(op.symbol(), left, right)? {
             both if both[0].ty == TID => self.compare_row_ids(op, both),
-            both => Ok(Expr::test(Kind::Compare(op), both)),
+            both if matches!(op, CompareOp::Eq | CompareOp::Ne) => {
+                Ok(Expr::test(Kind::Compare(op), both))
+            }
+            [left, right] => {
+                Ok(Expr::test(Kind::Compare(op), [self.sorted_by(left)?, self.sorted_by(right)?]))
+            }
         }
     }
 

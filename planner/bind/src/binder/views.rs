@@ -120,6 +120,14 @@ impl Layer {
 }
 
 impl Binder<'_> {
+    /// Whether a column belongs to a view, and has only the default of the table below. That one
+    /// applies to inserts alone.
+    pub(super) fn lacks_default_in_view(&self, def: &TableDef, column: &ColumnDef) -> bool {
+        let view = self.context.catalog.view_by_id(def.id);
+        let own = view.and_then(|view| view.columns.iter().find(|own| own.id == column.id));
+        own.is_some_and(|own| own.default.is_none()) && column.domain.is_none()
+    }
+
     /// Opens the rows of a view for a command.
     pub(super) fn open_view_target(
         &mut self,

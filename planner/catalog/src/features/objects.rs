@@ -186,6 +186,7 @@ impl Needs<'_> {
             extensions,
             listed,
             built_in,
+            sessions_max,
             comment: _,
         } = access;
         let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
@@ -209,6 +210,7 @@ impl Needs<'_> {
             });
         }
         self.add_if(!built_in.is_empty(), Feature::BuiltInRights);
+        self.add_if(sessions_max.is_some(), Feature::DatabaseLimits);
         // An older release may drop the record, which leaves the extension in `public`.
         for ExtensionEntry { name: _, home, owner: _, comment: _ } in extensions {
             let (Home::Public | Home::Catalog | Home::Schema(_)) = home;

@@ -314,6 +314,7 @@ impl Referrer for AccessDef {
             extensions: _,
             listed: _,
             built_in,
+            sessions_max: _,
             comment: _,
         } = self;
         let (On::Object(id) | On::Database(id) | On::Public(id)) = on;

@@ -225,6 +225,9 @@ pub struct AccessDef {
     /// For a database: the built-in functions and languages whose privileges it has changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub built_in: Vec<BuiltInGrants>,
+    /// For a database: `CONNECTION LIMIT`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sessions_max: Option<u32>,
     /// The comment on a sequence, a type, a collation or a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -244,6 +247,7 @@ impl AccessDef {
             extensions: Vec::new(),
             listed: Vec::new(),
             built_in: Vec::new(),
+            sessions_max: None,
             comment: None,
         }
     }

@@ -20,6 +20,8 @@ pub enum DatabaseOp {
         owner: Option<String>,
         /// The locale; `None` for that of the template, or else the order of bytes.
         locale: Option<Locale>,
+        /// `CONNECTION LIMIT`, which the session sets once the database exists.
+        sessions_max: Option<u32>,
         /// The warnings about options that are not obeyed.
         warnings: Vec<String>,
     },

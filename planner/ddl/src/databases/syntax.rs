@@ -5,6 +5,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
 use super::DatabaseOp;
+use crate::roles::RoleOp;
 use crate::statement::DdlOp;
 
 /// The statement after its first word; `None` if it is about something else.
@@ -17,6 +18,14 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let op = match verb {
         "create" => create(name, r)?,
         "alter" if r.take_all(&["rename", "to"]) => DatabaseOp::Rename { name, to: r.name()? },
+        "alter"
+            if r.take_all(&["connection", "limit"])
+                || r.take_all(&["with", "connection", "limit"]) =>
+        {
+            r.take_token(&Token::Eq);
+            let sessions_max = limit(&String::from_iter(r.rest().iter().map(ToString::to_string)))?;
+            return Ok(Some(DdlOp::Role(RoleOp::LimitDatabase { database: name, sessions_max })));
+        }
         "alter" => return Ok(None),
         _ => {
             // Sessions connected to the database find it empty from then on.
@@ -31,7 +40,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     Ok(Some(DdlOp::Database(op)))
 }
 
-/// The options of a `CREATE DATABASE`. Only the template, the owner and the locale have an effect.
+/// The options of a `CREATE DATABASE`. The ones about storage have no effect.
 fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
     let mut template = None;
     let mut owner = None;
@@ -84,7 +93,20 @@ fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
         warnings.push(format!("the locale \"{unknown}\" is unknown, and is ignored"));
         None
     });
-    Ok(DatabaseOp::Create { name, template, owner, locale, warnings })
+    let sessions_max = given("connection limit").map_or(Ok(None), limit)?;
+    Ok(DatabaseOp::Create { name, template, owner, locale, sessions_max, warnings })
+}
+
+/// The value of `CONNECTION LIMIT`; `None`: any number.
+fn limit(written: &str) -> SqlResult<Option<u32>> {
+    match written.parse::<i32>() {
+        Ok(most @ -1..) => Ok(most.try_into().ok()),
+        Ok(other) => {
+            let message = format!("invalid connection limit: {other}");
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
+        }
+        Err(_) => Err(SqlError::syntax("connection_limit requires an integer value")),
+    }
 }
 
 /// The warnings about options that are not obeyed. Those that would keep everybody out are refused.
@@ -92,14 +114,8 @@ fn warnings<'a>(given: impl Fn(&str) -> Option<&'a str>) -> SqlResult<Vec<String
     if matches!(given("allow_connections"), Some("false" | "off" | "0")) {
         return Err(SqlError::unsupported("ALLOW_CONNECTIONS false"));
     }
-    let limit = given("connection limit").and_then(|value| value.parse::<i64>().ok());
-    if limit == Some(0) {
-        return Err(SqlError::unsupported("CONNECTION LIMIT 0 for a database"));
-    }
     let is_template = matches!(given("is_template"), Some("true" | "on" | "1"));
-    let all = [
-        (limit > Some(0), "CONNECTION LIMIT is ignored: the database has no limit of its own"),
-        (is_template, "IS_TEMPLATE is ignored: the database is an ordinary one"),
-    ];
-    Ok(all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect())
+    Ok(Vec::from_iter(
+        is_template.then(|| "IS_TEMPLATE is ignored: the database is an ordinary one".into()),
+    ))
 }

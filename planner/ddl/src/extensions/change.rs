@@ -131,8 +131,8 @@ fn check_drop(
             Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_detail(format!("{} depends on extension {name}", catalog.described(*user))))
         }
+        _ if is_recorded => Ok(None),
         Some(_) => Ok(Some(stays())),
-        None if is_recorded => Ok(None),
         // Earlier releases did not record the extensions that were created.
         None if name == PLPGSQL || !if_exists && Extension::named(name).is_some() => {
             Ok(Some(stays()))

@@ -9,7 +9,7 @@ use quorate_catalog::references::{Referrer, Target};
 use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::routines::RoutineType;
 use quorate_catalog::schemas::PG_CATALOG;
-use quorate_catalog::{CatalogSnapshot, ObjectId, extensions};
+use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef, extensions};
 use quorate_syntax::tokens::{is_space, is_word, tokenize, word};
 use quorate_types::PgType;
 use quorate_types::fulltext::dictionary::Dictionary;
@@ -25,7 +25,7 @@ pub type Uses = BTreeMap<&'static str, ObjectId>;
 const TRIGRAM_OPERATORS: [&str; 10] =
     ["%", "<%", "%>", "<<%", "%>>", "<->", "<<->", "<->>", "<<<->", "<->>>"];
 
-fn of_type(ty: PgType) -> Option<&'static str> {
+pub(crate) fn of_type(ty: PgType) -> Option<&'static str> {
     PG_TYPE.get(ty.oid())?.extension()
 }
 
@@ -81,20 +81,33 @@ fn named_at(
     called.filter(|_| is_call && !is_taken()).or_else(|| of_view(&name))
 }
 
-fn in_text(catalog: &CatalogSnapshot, sql: &str) -> Vec<&'static str> {
+pub(crate) fn in_text(catalog: &CatalogSnapshot, sql: &str) -> Vec<&'static str> {
     let mut tokens = may_use(sql).then(|| tokenize(sql).ok()).flatten().unwrap_or_default();
     tokens.retain(|token| !is_space(&token.token));
     (0..tokens.len()).filter_map(|at| named_at(catalog, &tokens, at)).collect()
 }
 
+/// The extensions whose types or functions a reference names.
+fn of_target(catalog: &CatalogSnapshot, target: &Target<'_>) -> Vec<&'static str> {
+    match target {
+        Target::Type(ty, _) => Vec::from_iter(of_type(**ty)),
+        Target::Text(sql, _) => in_text(catalog, sql),
+        Target::Object(_) | Target::Role(_) | Target::Dictionary(_) => Vec::new(),
+    }
+}
+
+/// The extensions whose access method or operator classes an index has.
+pub(crate) fn of_index(table: &TableDef, index: &IndexDef) -> Vec<&'static str> {
+    let method = index.method();
+    let keys = Shape::of(table, index).keys;
+    let classes = keys.iter().filter_map(|key| key.class(method));
+    classes.chain(PG_AM.named(method)).filter_map(Row::extension).collect()
+}
+
 /// The extensions whose types or functions a definition names.
 pub fn of(catalog: &CatalogSnapshot, def: &impl Referrer) -> Vec<&'static str> {
     let mut found = Vec::new();
-    def.inspect(|_, target| match target {
-        Target::Type(ty, _) => found.extend(of_type(**ty)),
-        Target::Text(sql, _) => found.extend(in_text(catalog, sql)),
-        Target::Object(_) | Target::Role(_) | Target::Dictionary(_) => {}
-    });
+    def.inspect(|_, target| found.extend(of_target(catalog, target)));
     found
 }
 
@@ -106,12 +119,7 @@ pub fn all(catalog: &CatalogSnapshot) -> Uses {
     };
     for table in catalog.tables() {
         add(table.id, of(catalog, &**table));
-        for index in table.shown_indexes() {
-            let method = index.method();
-            let keys = Shape::of(table, index).keys;
-            let classes = keys.iter().filter_map(|key| key.class(method));
-            add(table.id, classes.chain(PG_AM.named(method)).filter_map(Row::extension).collect());
-        }
+        table.shown_indexes().for_each(|index| add(table.id, of_index(table, index)));
     }
     catalog.views().for_each(|def| add(def.id, of(catalog, &**def)));
     catalog.types().for_each(|def| add(def.id, of(catalog, &**def)));

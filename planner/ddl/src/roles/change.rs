@@ -99,6 +99,11 @@ impl RoleOp {
                 def.settings.extend(new.map(|(name, value)| DatabaseSetting { role, name, value }));
                 codec::put_access(&def).map(|write| change.writes.push(write))
             }
+            Self::LimitDatabase { database, sessions_max } => {
+                let mut def = access.row_of(catalog.database_named(database)?);
+                def.sessions_max = *sessions_max;
+                codec::put_access(&def).map(|write| change.writes.push(write))
+            }
             Self::Drop { names, if_exists } => {
                 for name in names {
                     drop_role(catalog, name, (names, *if_exists), change)?;

@@ -102,6 +102,13 @@ pub enum RoleOp {
         /// The new value; `None`: `RESET`
         value: Option<String>,
     },
+    /// `ALTER DATABASE … CONNECTION LIMIT`
+    LimitDatabase {
+        /// The database's name.
+        database: String,
+        /// The limit; `None`: any number.
+        sessions_max: Option<u32>,
+    },
     /// `DROP ROLE`
     Drop {
         /// The roles' names.
@@ -131,7 +138,7 @@ impl RoleOp {
             Self::Create { .. } => "CREATE ROLE",
             Self::Alter { .. } | Self::Rename(..) | Self::Set { .. } => "ALTER ROLE",
             Self::SetInDatabase { role: Some(_), .. } => "ALTER ROLE",
-            Self::SetInDatabase { .. } => "ALTER DATABASE",
+            Self::SetInDatabase { .. } | Self::LimitDatabase { .. } => "ALTER DATABASE",
             Self::Drop { .. } => "DROP ROLE",
             Self::SetForAll { .. } => "ALTER SYSTEM",
             Self::Members { alters_group: true, .. } => "ALTER ROLE",
@@ -147,7 +154,7 @@ impl RoleOp {
                 member_of.iter_mut().chain(members.iter_mut().map(|(name, _)| name)).collect()
             }
             Self::Alter { name, .. } | Self::Rename(name, _) | Self::Set { name, .. } => vec![name],
-            Self::SetForAll { .. } => Vec::new(),
+            Self::SetForAll { .. } | Self::LimitDatabase { .. } => Vec::new(),
             Self::SetInDatabase { role, .. } => role.iter_mut().collect(),
             Self::Drop { names, .. } => names.iter_mut().collect(),
             Self::Members { roles, members, .. } => roles.iter_mut().chain(members).collect(),

@@ -91,7 +91,7 @@ impl Needs<'_> {
             RoleOp::Set { name, .. } | RoleOp::SetInDatabase { role: Some(name), .. } => {
                 self.changes_role(name, true)
             }
-            RoleOp::SetInDatabase { database, .. } => {
+            RoleOp::SetInDatabase { database, .. } | RoleOp::LimitDatabase { database, .. } => {
                 self.owns_unqualified(Sort::Database, database)
             }
             RoleOp::Drop { names, .. } => {

@@ -54,13 +54,33 @@ fn mark_index(
     Ok(())
 }
 
-/// Whether PostgreSQL would take an index as the replica identity.
-fn can_identify(table: &TableDef, index: &IndexDef) -> bool {
-    let is_plain = |place: usize| {
-        let column = table.column(index.columns[place].column);
-        column.is_some_and(|column| !column.hidden && !column.nullable)
+/// Refuses an index whose keys do not identify each row.
+fn check_identifies(table: &TableDef, index: &IndexDef) -> SqlResult<()> {
+    let name = index.name.local();
+    let places = index.written_order().into_iter();
+    let columns = Vec::from_iter(places.map(|place| table.column(index.columns[place].column)));
+    let unfit = [
+        (!index.unique, "non-unique", SqlState::WRONG_OBJECT_TYPE),
+        (index.deferred.is_some(), "non-immediate", SqlState::FEATURE_NOT_SUPPORTED),
+        (
+            columns.iter().any(|column| column.is_none_or(|column| column.hidden)),
+            "expression",
+            SqlState::FEATURE_NOT_SUPPORTED,
+        ),
+        (index.predicate.is_some(), "partial", SqlState::FEATURE_NOT_SUPPORTED),
+    ];
+    if let Some((_, kind, state)) = unfit.into_iter().find(|(applies, ..)| *applies) {
+        let message = format!("cannot use {kind} index \"{name}\" as replica identity");
+        return Err(SqlError::new(state, message));
+    }
+    let Some(column) = columns.into_iter().flatten().find(|column| column.nullable) else {
+        return Ok(());
     };
-    index.unique && index.predicate.is_none() && index.written_order().into_iter().all(is_plain)
+    let message = format!(
+        "index \"{name}\" cannot be used as replica identity because column \"{}\" is nullable",
+        column.name
+    );
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
 }
 
 impl Recording {
@@ -133,8 +153,6 @@ impl Recording {
             // PostgreSQL has none for a partitioned table, and would refuse them in a dump.
             Self::Parameter(..) if table.partitioning.is_some() => {}
             Self::Parameter(name, Some(value)) if !fits_table(name, value) => {}
-            Self::ReplicaIdentity(_, Some(name))
-                if table.index_named(name).is_some_and(|index| !can_identify(table, index)) => {}
             Self::Cluster(Some(name))
                 if table.index_named(name).is_some_and(|index| {
                     index.predicate.is_some() || !matches!(index.method(), "btree" | "gist")
@@ -142,6 +160,8 @@ impl Recording {
             Self::Parameter(name, value) => table.recorded.parameters.set(name, value.as_deref()),
             Self::Unlogged(is_unlogged) => table.recorded.is_unlogged = *is_unlogged,
             Self::ReplicaIdentity(identity, index) => {
+                let named = index.as_deref().and_then(|name| table.index_named(name));
+                named.map_or(Ok(()), |index| check_identifies(table, index))?;
                 table.recorded.replica_identity = *identity;
                 mark_index(table, index.as_deref(), |index| &mut index.is_replica_identity)?;
             }

@@ -58,6 +58,8 @@ pub struct NewRelation {
     pub name: QualifiedName,
     /// What is made.
     pub kind: RelationKind,
+    /// Whether the statement is `SELECT … INTO`.
+    pub is_select: bool,
     /// `OR REPLACE`
     pub replace: bool,
     /// `IF NOT EXISTS`
@@ -117,6 +119,7 @@ impl ViewOp {
     pub fn tag(&self) -> &str {
         match self {
             Self::Create(new) => match new.kind {
+                RelationKind::Table if new.is_select => "SELECT INTO",
                 RelationKind::Table => "CREATE TABLE AS",
                 RelationKind::View => "CREATE VIEW",
                 RelationKind::Materialized => "CREATE MATERIALIZED VIEW",

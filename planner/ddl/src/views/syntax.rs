@@ -100,6 +100,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         query.sql = format!("WITH RECURSIVE {view} ({list}) AS ({sql}) SELECT {list} FROM {view}");
     }
     Ok(Some(DdlOp::View(ViewOp::Create(NewRelation {
+        is_select: false,
         name,
         kind,
         replace,
@@ -219,6 +220,7 @@ pub fn select_into(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Ddl
     Ok(Some(DdlOp::View(ViewOp::Create(NewRelation {
         name,
         kind: RelationKind::Table,
+        is_select: true,
         replace: false,
         if_not_exists: false,
         columns: Vec::new(),

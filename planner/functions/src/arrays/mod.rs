@@ -400,6 +400,7 @@ pub fn convert(
     let mut array = array(value, from)?;
     if matches!(to, PgType::Array(of) if of.is_vector()) {
         array.check_vector()?;
+        array.dimensions.iter_mut().for_each(|(_, lower)| *lower = 0);
     }
     for item in array.items.iter_mut().filter(|item| !matches!(item, Datum::Null)) {
         *item = cast::convert(item, from_element, to_element, explicit)?;

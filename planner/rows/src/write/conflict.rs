@@ -99,7 +99,12 @@ impl Writer {
             .flat_map(|proposed| self.arbiter_keys(proposed))
             .map(|(_, key)| key.clone())
             .collect();
-        let found = claim(&*txn, &keys, Addition::Upsert).await?;
+        let mut found = claim(&*txn, &keys, Addition::Upsert).await?;
+        // No commit checks a row that is skipped, so the statement has to wait for its deleter.
+        if strength.is_none() && found.iter().any(Option::is_some) && !txn.locks_before_writing() {
+            txn.lock_before_writing();
+            found = claim(&*txn, &keys, Addition::Upsert).await?;
+        }
         let mut values = HashMap::new();
         for (key, value) in keys.into_iter().zip(found) {
             match value {

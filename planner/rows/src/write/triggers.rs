@@ -142,6 +142,13 @@ impl RowTriggers {
                     return Ok(false);
                 }
             } else {
+                if let Some(row) = new.as_deref_mut().filter(|_| !trigger.table.is_view()) {
+                    // The generated columns are computed after the triggers.
+                    let columns = trigger.table.columns.iter().zip(row);
+                    let generated = columns.filter(|(column, _)| column.generated.is_some());
+                    generated.for_each(|(_, value)| *value = Datum::Null);
+                }
+                let rows = [old, new.as_deref()];
                 let run = frame.run()?;
                 let returned = Arc::clone(&run.session).fire(firing(trigger, event, rows), run);
                 let Some(returned) = returned.await? else { return Ok(false) };

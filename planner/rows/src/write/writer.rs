@@ -114,6 +114,16 @@ pub(crate) struct Writer {
     spare: SpareRows,
 }
 
+/// A new row after the triggers of its table.
+enum Completed {
+    /// The leaf, and the row as that leaf stores it.
+    Row(usize, Row),
+    /// A trigger has kept the row from leaving its partition.
+    Kept,
+    /// A trigger has skipped the insert. A row that was to move is deleted all the same.
+    NotInserted,
+}
+
 impl Leaf {
     /// A row of the statement's table in this table's columns.
     pub fn leaf_row(&self, row: Row) -> Row {
@@ -342,7 +352,7 @@ impl Writer {
             Effect::Insert => {
                 let row =
                     self.actions[number].applied(vec![Datum::Null; self.old.len()], frame).await?;
-                let Some((leaf, row)) = self.completed(row, None, frame).await? else {
+                let Completed::Row(leaf, row) = self.completed(row, None, frame).await? else {
                     return Ok(());
                 };
                 let entries = match self.stamps_new_rows {
@@ -437,14 +447,13 @@ impl Writer {
     }
 
     /// The leaf that a row of the statement's table belongs to, and the row as that leaf stores it.
-    /// `was` is the leaf, the key and the values of the row that it replaces. `None` if a trigger
-    /// skips the row.
+    /// `was` is the leaf, the key and the values of the row that it replaces.
     async fn completed(
         &mut self,
         row: Row,
         was: Option<(usize, &[u8], &Row)>,
         frame: &mut Frame,
-    ) -> SqlResult<Option<(usize, Row)>> {
+    ) -> SqlResult<Completed> {
         let count = self.leaves.len();
         let first = was.map_or(self.last_leaf, |(leaf, ..)| leaf);
         let mut row = Some(row);
@@ -469,12 +478,12 @@ impl Writer {
                 ))
                 .await?
             {
-                return Ok(None);
+                return Ok(Completed::Kept);
             }
             let leaf = &mut self.leaves[number];
             let has_triggers = is_new && leaf.triggers.has(Timing::Before, TriggerEvent::Insert);
             if has_triggers && !Box::pin(leaf.before_insert(&mut stored, frame)).await? {
-                return Ok(None);
+                return Ok(Completed::NotInserted);
             }
             if has_triggers || leaf.places.is_none() {
                 leaf.shape.generate(&mut stored, frame).await?;
@@ -501,7 +510,7 @@ impl Writer {
             leaf.shape.add_parts(&mut stored, frame).await?;
             leaf.shape.check_parts(&stored, frame).await?;
             self.last_leaf = number;
-            return Ok(Some((number, stored)));
+            return Ok(Completed::Row(number, stored));
         }
         let message = format!("no partition of relation \"{}\" found for row", self.table.name);
         Err(SqlError::new(SqlState::CHECK_VIOLATION, message).on_table(&self.table.name))
@@ -539,11 +548,13 @@ impl Writer {
                 Some(new) => Box::pin(stored.before_update(&old, new, frame)).await?,
                 None => Box::pin(stored.triggers.before(event, Some(&old), None, frame)).await?,
             };
+        let is_update = new.is_some();
         let new = match new {
             _ if !goes_on => return Ok(()),
             Some(new) => match self.completed(new, Some((leaf, &key[..], &old)), frame).await? {
-                None => return Ok(()),
-                completed => completed,
+                Completed::Row(leaf, row) => Some((leaf, row)),
+                Completed::Kept => return Ok(()),
+                Completed::NotInserted => None,
             },
             None => None,
         };
@@ -589,7 +600,9 @@ impl Writer {
         pending.flush(frame.run()?).await?;
         let written = new.as_ref().map(|(leaf, row)| (*leaf, row));
         self.after([Some((leaf, &old)), written], frame, pending).await?;
-        self.written(written, frame).await?;
+        if written.is_some() || !is_update {
+            self.written(written, frame).await?;
+        }
         new.map(|(_, row)| row).into_iter().chain([old]).for_each(|row| self.spare.keep(row));
         Ok(())
     }

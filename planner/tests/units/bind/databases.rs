@@ -14,6 +14,7 @@ fn options_of_other_systems_are_read() {
         name: String::from("shop"),
         template: template.map(str::to_owned),
         owner: owner.map(str::to_owned),
+        sessions_max: None,
         locale: None,
         warnings: Vec::new(),
     };
@@ -38,7 +39,7 @@ fn options_that_are_not_obeyed_give_warnings() {
         ("LOCALE 'en_US.UTF-8'", 0),
         ("LOCALE_PROVIDER icu ICU_LOCALE 'de'", 0),
         ("LOCALE 'English_United States.1252'", 1),
-        ("CONNECTION LIMIT 5 IS_TEMPLATE true", 2),
+        ("CONNECTION LIMIT 5 IS_TEMPLATE true", 1),
     ] {
         let kind = parse(&format!("CREATE DATABASE shop {options}")).expect(options).remove(0).kind;
         let StatementKind::Ddl(DdlOp::Database(DatabaseOp::Create { warnings, .. })) = kind else {

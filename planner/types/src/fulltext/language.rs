@@ -70,7 +70,12 @@ impl Language {
 
     /// The stem of a word in lower case.
     pub fn stem(self, word: &str) -> String {
-        Stemmer::create(ALL[usize::from(self.0)].1).stem(word).into_owned()
+        let stemmer = Stemmer::create(ALL[usize::from(self.0)].1);
+        match self.name() {
+            // The library lacks the first step of today's Snowball.
+            "russian" => stemmer.stem(&word.replace('ё', "е")).into_owned(),
+            _ => stemmer.stem(word).into_owned(),
+        }
     }
 
     /// The words that are too common to be searched for.
