@@ -36,7 +36,8 @@ struct Cursor {
     last: Option<Vec<Datum<'static>>>,
     /// The number of the current row; 0 is before the first.
     at: usize,
-
+    /// A `FETCH` or `MOVE` has failed, so the rest of the rows is lost.
+    has_failed: bool,
     holds: bool,
     /// The cursor has outlived its committed transaction.
     is_held: bool,
@@ -75,7 +76,7 @@ impl Cursors {
             keyed_by,
             last: None,
             at: 0,
-
+            has_failed: false,
             holds: shown.holds,
             is_held: false,
             savepoints,
@@ -92,7 +93,12 @@ impl Cursors {
         let name = &fetch.cursor;
         let cursor = self.0.get_mut().get_mut(name).ok_or_else(|| no_cursor(name))?;
         let mut rows = (!fetch.moves).then(RowBuffer::default);
+        if std::mem::replace(&mut cursor.has_failed, true) {
+            let message = format!("portal \"{name}\" cannot be run");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         let count = cursor.fetch(fetch.direction, &mut rows).await?;
+        cursor.has_failed = false;
         let tag = format!("{} {count}", if fetch.moves { "MOVE" } else { "FETCH" });
         Ok((tag, rows.map(|rows| RowSource::new(cursor.columns.clone(), rows))))
     }

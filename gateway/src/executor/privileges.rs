@@ -20,6 +20,7 @@ use quorate_planner::plan::Prepared;
 
 use super::client::{Client, Hello};
 use super::settings::defs::{NO_ROLE, ROLE, SESSION_USER};
+use super::settings::restricted::is_restricted;
 use super::settings::{SessionSettings, joined};
 use super::transaction::Transaction;
 use crate::Gateway;
@@ -169,9 +170,7 @@ impl Privileges {
     /// `42501`; `22023` for an unknown role.
     pub(super) fn check_setting(&self, setting: &str, value: &str) -> Result<(), SqlError> {
         let name = setting.to_ascii_lowercase();
-        let is_restricted = name.starts_with("log_") && !name.contains('.')
-            || ["session_replication_role", "lo_compat_privileges"].contains(&name.as_str());
-        if is_restricted && !self.is_superuser() {
+        if is_restricted(&name) && !self.is_superuser() {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied to set parameter \"{name}\""),

@@ -259,7 +259,12 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
                 ty if ty.is_oid() || ty.is_integer() || Reg::of(ty).is_some() => Oid,
                 _ => Text,
             };
-            args.iter().map(named).collect()
+            let mut wanted: Vec<PgType> = args.iter().map(named).collect();
+            // The number of a system column is negative.
+            if name == "has_column_privilege" && args[args.len() - 2].ty.is_integer() {
+                wanted[args.len() - 2] = Int8;
+            }
+            wanted
         }
         (LASTVAL | TRIGGER_DEPTH, 0) => vec![],
         (CHANGED_USER | CHANGED_SESSION_USER | CHANGED_SCHEMA, 0) => vec![],

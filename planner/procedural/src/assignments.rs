@@ -121,7 +121,7 @@ impl Activation {
         let (declared, name) =
             (&compiled.declared[*variable], &compiled.program.variables[*variable].name);
         let new = match path.as_slice() {
-            [Step::Field(field), rest @ ..] => {
+            [Step::Field(field), rest @ ..] if declared.domain.is_none() => {
                 let row = RowType::in_type(ty).ok_or_else(|| match ty {
                     PgType::Unknown => Declared::not_assigned(name),
                     _ => SqlError::syntax(format!("\"{name}.{field}\" is not a known variable")),
@@ -252,6 +252,11 @@ impl Activation {
                 let row = row.map_or_else(|| record_of(of), Ok)?;
                 let content = Content::Fields(self.fields(values, row).await?);
                 let value = Value { ty: row.ty(), content };
+                let compiled = Arc::clone(&self.compiled);
+                let declared = &compiled.declared[variable];
+                if declared.domain.is_some() {
+                    Box::pin(self.converted((value.datum(None)?, value.ty), declared)).await?;
+                }
                 self.check_fields(variable, &value).await?;
                 self.put(variable, value)
             }

@@ -29,7 +29,13 @@ impl Activation {
         scrolls: Option<bool>,
     ) -> SqlResult<()> {
         static UNNAMED: AtomicU64 = AtomicU64::new(1);
-        let name = self.cursor_name(cursor)?.unwrap_or_else(|| {
+        let name = self.cursor_name(cursor)?;
+        let variable = &self.compiled.program.variables[cursor];
+        if name.is_none() && variable.is_constant {
+            let message = format!("variable \"{}\" is declared CONSTANT", variable.name);
+            return Err(SqlError::new(SqlState::ERROR_IN_ASSIGNMENT, message));
+        }
+        let name = name.unwrap_or_else(|| {
             format!("<unnamed portal {}>", UNNAMED.fetch_add(1, Ordering::Relaxed))
         });
         if !self.nesting.is_read_only {

@@ -181,18 +181,22 @@ impl Activation {
     /// Converts a value as an assignment does.
     pub async fn converted(
         &mut self,
-        (value, from): Typed,
+        (mut value, mut from): Typed,
         to: &Declared,
     ) -> SqlResult<Datum<'static>> {
         if to.domain.is_none() && (from == to.ty || value.is_null()) {
             return Ok(value);
         }
-        if let (Some(from), Some(to)) = (RowType::in_type(from), RowType::in_type(to.ty))
-            && from != to
+        if let Some(given) = RowType::in_type(from)
+            && let Some(row) = RowType::in_type(to.ty).filter(|row| *row != given)
             && !value.is_null()
         {
-            let fields = from.unpack(value.bytes()?)?.into_iter().zip(from.types()).collect();
-            return Ok(to.pack(&Box::pin(self.fields(fields, to)).await?)?.into());
+            let fields = given.unpack(value.bytes()?)?.into_iter().zip(given.types()).collect();
+            value = row.pack(&Box::pin(self.fields(fields, row)).await?)?.into();
+            from = to.ty;
+            if to.domain.is_none() {
+                return Ok(value);
+            }
         }
         let mut lent =
             Lent::of(&self.plans.conversion(from, to, &*self.host)?)?.ok_or_else(failed_before)?;

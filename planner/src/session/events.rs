@@ -198,6 +198,7 @@ impl Report {
         let subject = self.tag.split_once(' ').map_or("", |words| words.1).to_lowercase();
         let is_kind = match (subject.trim_end_matches(" as"), found.kind.as_str()) {
             ("domain", "type") | ("into", "table") | ("routine", "function" | "procedure") => true,
+            ("owned", "schema") => true,
             ("table", "table column") => self.tag.starts_with("ALTER"),
             (subject, kind) => subject == kind,
         };

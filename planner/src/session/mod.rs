@@ -11,6 +11,7 @@ mod access_lists;
 pub mod activity;
 pub mod advisory;
 mod built_in;
+mod column_rights;
 pub mod context;
 pub mod events;
 pub mod guest;
@@ -105,7 +106,7 @@ pub struct SessionValues {
     pub addresses: node::Addresses,
     /// The session's advisory locks.
     pub advisory: Option<Arc<dyn advisory::AdvisoryAccess>>,
-    /// The values of `ctid` that the transaction has sent as numbers.
+    /// The values of `ctid` that the session has sent as numbers.
     pub row_numbers: Option<Arc<row_numbers::RowNumbers>>,
     /// The transaction's deferred checks; without them, all constraints are checked when a
     /// statement ends.

@@ -18,6 +18,8 @@ use quorate_types::simple::system::AclItem;
 use quorate_types::{PgType, Simple};
 
 use super::built_in::Named;
+use super::column_rights::Relation;
+use super::relations::relation_oid;
 use super::{SessionValues, built_in, oid_of, text, text_of};
 
 fn named<'a>(arg: &'a Datum<'_>) -> Named<'a> {
@@ -47,13 +49,7 @@ impl Asked<'_> {
 
     /// An object; `None` for one of the system, which everybody may read and use.
     fn object(&self, name: &str, named: &Named<'_>) -> SqlResult<Option<(On, Sort)>> {
-        let sort = match name {
-            "has_schema_privilege" => Sort::Schema,
-            "has_database_privilege" => Sort::Database,
-            "has_sequence_privilege" => Sort::Sequence,
-            "has_type_privilege" => Sort::Type,
-            _ => Sort::Table,
-        };
+        let sort = sort_of(name);
         let database = self.catalog.database();
         let (On::Object(home) | On::Database(home) | On::Public(home)) = database;
         let found = match (sort, named) {
@@ -98,30 +94,36 @@ impl Asked<'_> {
         };
         Ok(found.map(|on| (on, sort)))
     }
+}
 
-    /// What a role was granted on a column of a table, by its name or number, or on any.
-    fn of_columns(
-        &self,
-        who: ObjectId,
-        table: ObjectId,
-        column: Option<Named<'_>>,
-    ) -> SqlResult<Rights> {
-        let Some(def) = self.catalog.table_by_id(table) else { return Ok(Rights::default()) };
-        let meant = def.numbered_columns().filter(|(number, candidate)| match column {
-            Some(Named::Oid(wanted)) => wanted == u32::from(number.unsigned_abs()),
-            Some(Named::Text(name)) => name == candidate.name,
-            None => true,
-        });
-        let rights =
-            meant.map(|(_, column)| self.catalog.access().column_rights(who, table, column.id));
-        match (rights.reduce(Rights::and), &column) {
-            (None, Some(Named::Text(name))) => {
-                let message =
-                    format!("column \"{name}\" of relation \"{}\" does not exist", def.name);
-                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
-            }
-            (rights, _) => Ok(rights.unwrap_or_default()),
+/// Refuses a privilege that a function does not know for its kind of object.
+fn check_privileges(function: &str, list: &str) -> SqlResult<()> {
+    let is_known = |name: &str| match function {
+        "has_column_privilege" | "has_any_column_privilege" => {
+            ["SELECT", "INSERT", "UPDATE", "REFERENCES"].contains(&name)
         }
+        _ => RIGHTS.iter().any(|(right, _, known)| {
+            sort_of(function).all().has(*right) && name == *known
+                || (function, name) == ("has_database_privilege", "TEMP")
+        }),
+    };
+    for wanted in list.split(',').map(str::trim) {
+        if !is_known(wanted.to_uppercase().trim_end_matches(" WITH GRANT OPTION")) {
+            let message = format!("unrecognized privilege type: \"{wanted}\"");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+    }
+    Ok(())
+}
+
+/// The sort of object that a function asks about.
+fn sort_of(function: &str) -> Sort {
+    match function {
+        "has_schema_privilege" => Sort::Schema,
+        "has_database_privilege" => Sort::Database,
+        "has_sequence_privilege" => Sort::Sequence,
+        "has_type_privilege" => Sort::Type,
+        _ => Sort::Table,
     }
 }
 
@@ -244,7 +246,7 @@ pub(super) fn call(
         ));
     }
     let mut args: Vec<&Datum<'_>> = args.iter().collect();
-    let column = (name == "has_column_privilege").then(|| named(args.remove(args.len() - 2)));
+    let column = (name == "has_column_privilege").then(|| args.remove(args.len() - 2));
     // Without a role argument, the session's own role is meant.
     let (who, what, list) = match args[..] {
         [what, list] => (asked.current_role, named(what), text_of(list)),
@@ -274,13 +276,23 @@ pub(super) fn call(
     if let Some(kind) = built_in::Kind::of(name) {
         return kind.has_privilege(access.is_superuser(who), &what, list);
     }
+    check_privileges(name, list)?;
     let on = asked.object(name, &what)?;
-    let of_columns = match on {
-        Some((On::Object(table), _)) if name.contains("column") => {
-            asked.of_columns(who, table, column)?
-        }
-        _ => Rights::default(),
+    let relation = match (sort_of(name), &what) {
+        (Sort::Table | Sort::Sequence, Named::Oid(oid)) => Some(*oid),
+        (Sort::Table, Named::Text(text)) => relation_oid(session.objects(), text)?,
+        _ => None,
     };
+    let mut of_columns = Rights::default();
+    if let Some(oid) = relation {
+        let relation = Relation::new(session, oid);
+        if !relation.exists() || !column.map_or(Ok(true), |column| relation.has(column))? {
+            return Ok(Datum::Null);
+        }
+        if name.contains("column") {
+            of_columns = relation.rights_on_columns(who, column);
+        }
+    }
     has(access, who, on, of_columns, list).map(Datum::Bool)
 }
 

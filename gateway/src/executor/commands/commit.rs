@@ -96,6 +96,7 @@ impl Executor {
                     open.txn.end();
                 }
                 self.settings.transaction_ended(false);
+                self.cursors.end(false);
                 self.chained(modes)?;
                 Ok(tag("ROLLBACK"))
             }

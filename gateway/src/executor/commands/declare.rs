@@ -56,7 +56,8 @@ impl Executor {
         let Outcome::Rows(rows) = outcome else {
             return Err(SqlError::syntax("a cursor is of a query"));
         };
-        let keyed_by = self.planner().current_plan(query).await?.keyed_by;
+        let plan = self.planner().current_plan(query).await?;
+        let keeps_rows = declare.scrolls.unwrap_or(plan.locks_rows().is_none());
         let shown = CursorRow {
             name: name.clone(),
             statement: declared,
@@ -64,12 +65,7 @@ impl Executor {
             scrolls: declare.scrolls == Some(true),
             declared_us: self.gateway.kv().clock().physical().to_micros(),
         };
-        self.cursors.insert(
-            shown,
-            (rows, declare.scrolls != Some(false)),
-            keyed_by,
-            self.txn.savepoints_set(),
-        );
+        self.cursors.insert(shown, (rows, keeps_rows), plan.keyed_by, self.txn.savepoints_set());
         Ok(tag("DECLARE CURSOR"))
     }
 }

@@ -1,10 +1,11 @@
 //! Drops and empties the temporary objects of a session.
 
-use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort};
 use quorate_planner::ddl::tables::TableOp;
 use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::ddl::{BoundDdl, DdlOp};
 use quorate_planner::error::SqlError;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::parse;
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_services::schema::abandoned::drop_schema;
@@ -31,13 +32,24 @@ impl Executor {
         Ok(tag("DISCARD TEMP"))
     }
 
+    /// Whether a table must be truncated, because the session's `DELETE` would be refused, leave
+    /// rows or fire triggers. Truncating costs more.
+    fn needs_truncation(&self, name: &QualifiedName) -> bool {
+        let catalog = self.txn.catalog();
+        let Some(table) = catalog.table(name) else { return false };
+        let role = self.privileges().role;
+        let rights = catalog.access().rights(role, On::Object(table.id), Sort::Table);
+        let is_hindered = !rights.has(Rights::DELETE)
+            || catalog.has_row_security(table, role)
+            || !table.rules.triggers.is_empty();
+        is_hindered && !catalog.has_foreign_keys(table)
+    }
+
     /// Runs the `ON COMMIT` actions of temporary tables.
     pub(crate) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
         // The list is kept, so the next commit repeats an action that fails here.
         for (name, action) in self.temporary.on_commit.clone() {
-            if self.txn.catalog().table(&name).is_none() {
-                continue;
-            }
+            let Some(table) = self.txn.catalog().table(&name).cloned() else { continue };
             match action {
                 OnCommit::Drop => {
                     let names = vec![name];
@@ -48,6 +60,19 @@ impl Executor {
                 }
                 // Such a transaction has written nothing.
                 OnCommit::DeleteRows if self.txn.is_historical() => {}
+                OnCommit::DeleteRows if self.needs_truncation(&name) => {
+                    let op = DdlOp::Table(TableOp::Truncate {
+                        names: vec![name],
+                        only: Vec::new(),
+                        restart: false,
+                        cascade: false,
+                    });
+                    for part in op.parts(&self.txn.catalog())? {
+                        self.change_temporary(part).await?;
+                    }
+                }
+                // Each partition has its own action.
+                OnCommit::DeleteRows if table.partitioning.is_some() => {}
                 OnCommit::DeleteRows => {
                     let delete = format!("DELETE FROM {}", name.sql_with_schema());
                     let statement = parse(&delete)?.swap_remove(0);

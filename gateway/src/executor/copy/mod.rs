@@ -7,7 +7,7 @@ pub use incoming::Incoming;
 pub(super) use insert::BulkInsert;
 use quorate_planner::copy::plan::query_of;
 use quorate_planner::encodings::TextEncoding;
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::copy::Copy;
 use quorate_planner::parse::copy::options::CopyOptions;
@@ -82,6 +82,11 @@ impl Executor {
     async fn copy_in(&mut self, statement: &Statement, copy: &Copy) -> Result<Copying, SqlError> {
         self.restrictions().check_may_write("COPY FROM")?;
         let plan = BulkInsert::plan(self, copy, &statement.text, false).await?;
+        if copy.options.freezes && !self.txn.has_new_storage(plan.table()) {
+            let message = "cannot perform COPY FREEZE because the table was not created or \
+                           truncated in the current subtransaction";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         if let State::Implicit(open) | State::Block(open) = &self.txn.state {
             self.recorder.begin_copy(statement, &open.txn);
             // Lock the rows: the client does not resend its data, so the statement cannot be

@@ -5,6 +5,7 @@ mod begun;
 mod cache;
 pub(super) mod defs;
 pub(super) mod in_use;
+pub(super) mod restricted;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -369,6 +370,7 @@ impl SessionSettings {
                 context: match def.kind {
                     Kind::System(..) => "sighup",
                     kind if kind.is_fixed() => "internal",
+                    _ if restricted::is_restricted(def.name) => "superuser",
                     _ => "user",
                 },
                 vartype: def.kind.vartype(),

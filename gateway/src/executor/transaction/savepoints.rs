@@ -1,5 +1,6 @@
 //! Savepoints of a block: `SAVEPOINT`, `ROLLBACK TO`, `RELEASE`.
 
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::syntax::locking::IsolationLevel;
 use quorate_services::schema::in_block::PendingSchema;
@@ -137,6 +138,17 @@ impl Transaction {
             other => other,
         };
         Ok(number)
+    }
+
+    /// Whether a table was created or truncated since the latest savepoint, or without one in the
+    /// transaction.
+    pub(crate) fn has_new_storage(&self, table: ObjectId) -> bool {
+        let earlier = match self.open().and_then(|open| open.savepoints.last()) {
+            Some(savepoint) => savepoint.schema.view.catalog.clone(),
+            None => self.store.current().of(&self.home),
+        };
+        let storage = |catalog: &CatalogSnapshot| Some(catalog.table_by_id(table)?.storage_id);
+        storage(&earlier) != storage(&self.catalog())
     }
 
     /// How many savepoints the session has set so far.

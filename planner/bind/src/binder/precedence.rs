@@ -132,6 +132,7 @@ impl Contest<'_> {
         };
         postgres::knows(self.name)
             && self.written.named.is_empty()
+            && !self.written.is_variadic
             && self.registered().is_some_and(|to| is_exact(&to) || !is_exact(&self.routine.wanted))
     }
 }

@@ -75,6 +75,8 @@ pub struct CopyOptions {
     pub encoding: Option<TextEncoding>,
     /// `ON_ERROR ignore`: rows with values that are invalid for their types are skipped.
     pub skips_errors: bool,
+    /// `FREEZE`, which only demands that the table is new or was just truncated.
+    pub freezes: bool,
 }
 
 impl Default for CopyOptions {
@@ -91,6 +93,7 @@ impl Default for CopyOptions {
             force_null: Columns::None,
             encoding: None,
             skips_errors: false,
+            freezes: false,
         }
     }
 }
@@ -122,6 +125,7 @@ pub struct Unsettled {
     force_null: Columns,
     encoding: Option<TextEncoding>,
     skips_errors: bool,
+    freezes: bool,
     seen: Vec<String>,
 }
 
@@ -188,7 +192,7 @@ impl Unsettled {
                     }
                 }
             }
-            "freeze" => drop(is_on(name, &given)?),
+            "freeze" => self.freezes = is_on(name, &given)?,
             "delimiter" => self.delimiter = Some(text(name, given)?),
             "null" => self.null = Some(text(name, given)?),
             "header" => {
@@ -309,6 +313,7 @@ impl Unsettled {
             force_null: self.force_null,
             encoding: self.encoding,
             skips_errors: self.skips_errors,
+            freezes: self.freezes,
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_catalog::roles::Sort;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
@@ -52,6 +52,10 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
     let on = match kind.as_str() {
         "table" | "view" => Commented::Table(r.object()?),
         "materialized" if r.take("view") => Commented::Table(r.object()?),
+        // Quorate has no foreign tables.
+        "foreign" if r.take("table") => {
+            return Err(SqlError::undefined_written_relation(r.object()?.local()));
+        }
         "index" => Commented::Index(r.object()?),
         "column" => {
             let (table, column) = r.column()?;
@@ -99,7 +103,7 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
 fn text(r: &mut Reader<'_>) -> SqlResult<Option<String>> {
     let error = r.error();
     let text = match r.advance().map(|t| &t.token) {
-        Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Some(s.clone()),
+        Some(Token::SingleQuotedString(s)) => Some(s.clone()),
         Some(Token::DollarQuotedString(s)) => Some(s.value.clone()),
         Some(Token::Word(w)) if w.value.eq_ignore_ascii_case("null") => None,
         _ => return Err(error),

@@ -40,7 +40,7 @@ pub(super) fn objects_of(
                 all.extend(language(name, change)?);
             }
         }
-        Objects::Named(..) | Objects::AllIn(..) | Objects::Later { .. } => {}
+        Objects::Named(..) | Objects::Domains(_) | Objects::AllIn(..) | Objects::Later { .. } => {}
     }
     // In an older format, everybody has what a `GRANT` would give.
     Ok(if issuer.is_new_format || revokes { all } else { Vec::new() })

@@ -336,6 +336,16 @@ fn objects_of(catalog: &CatalogSnapshot, on: &Objects) -> SqlResult<Vec<(On, Sor
             });
             found.collect()
         }
+        Objects::Domains(names) => {
+            let is_other = |name: &&QualifiedName| {
+                catalog.user_type(name).is_some_and(|def| def.domain().is_none())
+            };
+            if let Some(name) = names.iter().find(is_other) {
+                let message = format!("\"{}\" is not a domain", name.local());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            objects_of(catalog, &Objects::Named(Sort::Type, names.clone()))
+        }
         Objects::AllIn(sort, schemas) => {
             for schema in schemas {
                 catalog.schema_object(schema)?;

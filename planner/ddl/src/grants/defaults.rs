@@ -40,6 +40,10 @@ impl Alteration {
             let message = format!("invalid privilege type for {}", self.sort.word());
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
         }
+        if self.sort == Sort::Schema && !schemas.is_empty() {
+            let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+        }
         let scope = |name: &String| {
             let message = format!("schema \"{name}\" does not exist");
             catalog.scope_of(name).ok_or(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message))

@@ -42,6 +42,8 @@ pub struct Named {
 pub enum Objects {
     /// By their names. Those of schemas and databases are unqualified.
     Named(Sort, Vec<QualifiedName>),
+    /// Types that must be domains.
+    Domains(Vec<QualifiedName>),
     /// `ALL TABLES IN SCHEMA`
     AllIn(Sort, Vec<String>),
     /// Routines by their names and arguments.
@@ -69,7 +71,7 @@ impl Objects {
             Self::Routines(_) | Self::RoutinesIn(..) | Self::Languages(_) => {
                 Some(Feature::BuiltInRights)
             }
-            Self::Named(..) | Self::AllIn(..) => None,
+            Self::Named(..) | Self::Domains(_) | Self::AllIn(..) => None,
         }
     }
 }
@@ -137,7 +139,9 @@ impl AccessOp {
         match self {
             Self::Grant { on: Objects::Named(Sort::Schema | Sort::Database, _), .. }
             | Self::Owner { sort: Sort::Schema | Sort::Database, .. } => Vec::new(),
-            Self::Grant { on: Objects::Named(_, names), .. } => Name::each(names, false),
+            Self::Grant { on: Objects::Named(_, names) | Objects::Domains(names), .. } => {
+                Name::each(names, false)
+            }
             Self::Grant { on: Objects::Routines(names), .. } => {
                 names.iter_mut().map(routine).collect()
             }

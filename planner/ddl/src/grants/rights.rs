@@ -28,7 +28,7 @@ impl Needs<'_> {
                     makers.iter().filter_map(|name| catalog.access().expect_role(name).err());
                 missing.for_each(|error| self.any_of([], error));
             }
-            AccessOp::Grant { on: Objects::Named(_, names), .. } => {
+            AccessOp::Grant { on: Objects::Named(_, names) | Objects::Domains(names), .. } => {
                 names.iter().for_each(|name| self.names(name))
             }
             AccessOp::Grant { on: Objects::Routines(names), .. } => {

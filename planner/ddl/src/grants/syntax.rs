@@ -147,6 +147,9 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
     if let Some(kind) = routines::syntax::kind(r) {
         return Ok(Some(Objects::Routines(routines::syntax::names(r, kind)?)));
     }
+    if r.take("domain") {
+        return Ok(Some(Objects::Domains(names(r, Sort::Type)?)));
+    }
     if r.take("language") {
         return Ok(Some(Objects::Languages(plain_names(r)?)));
     }
@@ -158,7 +161,6 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
         ("schema", Sort::Schema),
         ("database", Sort::Database),
         ("type", Sort::Type),
-        ("domain", Sort::Type),
     ];
     let sort = sorts.iter().find(|(word, _)| r.take(word)).map_or(Sort::Table, |(_, sort)| *sort);
     if sort == Sort::Table {

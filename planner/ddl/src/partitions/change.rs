@@ -100,6 +100,7 @@ pub(crate) fn attach(
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed"));
     }
     check_columns(table, other)?;
+    crate::triggers::trees::check_attached(catalog, table, other)?;
     if table
         .rules
         .triggers

@@ -8,6 +8,7 @@ use quorate_catalog::routines::{Argument, Language, Mode, Parallel, RoutineKind,
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::moving::Moving;
 use super::{NewRoutine, Property};
 
 /// Clauses that only offer a faster way to the same result. They are accepted and not stored.
@@ -86,6 +87,15 @@ fn base_type(r: &mut Reader<'_>) -> SqlResult<Option<Argument<WrittenType>>> {
     Ok(Some(Argument { name: None, mode: Mode::In, ty: written_type(r)?, default: None }))
 }
 
+/// The clauses for moving frames, if they are complete and name a type that Quorate has.
+fn moving(clauses: &mut Clauses<'_, '_>) -> Option<Box<Moving>> {
+    Some(Box::new(Moving {
+        state: clauses.take("mstype", written_type).ok()??,
+        forward: clauses.take("msfunc", function).ok()??,
+        inverse: clauses.take("minvfunc", function).ok()??,
+    }))
+}
+
 /// What follows `CREATE AGGREGATE`.
 pub(super) fn create(r: &mut Reader<'_>, replaces: bool) -> SqlResult<NewRoutine> {
     let name = r.object()?;
@@ -115,6 +125,7 @@ pub(super) fn create(r: &mut Reader<'_>, replaces: bool) -> SqlResult<NewRoutine
         finish: clauses.take("finalfunc", function)?,
         has_extra_arguments: extra.is_some_and(|word| !["false", "off", "0"].contains(&&*word)),
     };
+    let moving = moving(&mut clauses);
     let mut properties = vec![Property::Volatility(Volatility::Immutable)];
     properties.extend(clauses.take("parallel", parallel)?.map(Property::Parallel));
     let is_hint = |clause: &str| HINTS.split_whitespace().any(|hint| hint == clause);
@@ -133,5 +144,6 @@ pub(super) fn create(r: &mut Reader<'_>, replaces: bool) -> SqlResult<NewRoutine
         form: None,
         properties,
         aggregate: Some(Box::new(aggregate)),
+        moving,
     })
 }

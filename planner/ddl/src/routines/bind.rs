@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::names::Path;
 use quorate_catalog::names::search_path::SearchPath;
+use quorate_catalog::names::{Names, Path};
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::lookup::WrittenType;
 use quorate_catalog::routines::{Language, RoutineDef, RoutineType};
@@ -30,6 +30,8 @@ impl RoutineOp {
 pub(crate) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
     let mut def = new.definition(build.catalog, ObjectId(u64::MAX))?;
     if def.aggregate.is_some() {
+        let names = Names::new(build.catalog, build.path);
+        new.moving.iter().try_for_each(|moving| moving.check(&def, names))?;
         return settle_aggregate(new, &Arc::new(def), build);
     }
     def.rewrite_defaults(build.catalog, &mut |sql, role| {

@@ -3,6 +3,7 @@
 mod aggregate_syntax;
 pub mod bind;
 pub(crate) mod change;
+pub mod moving;
 mod print;
 mod rights;
 pub mod syntax;
@@ -64,6 +65,8 @@ pub struct NewRoutine {
     pub properties: Vec<Property>,
     /// The clauses of `CREATE AGGREGATE`.
     pub aggregate: Option<Box<NewAggregate>>,
+    /// Those for moving frames.
+    pub moving: Option<Box<moving::Moving>>,
 }
 
 /// What `ALTER FUNCTION` does.
@@ -101,7 +104,7 @@ impl RoutineOp {
     pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
         let required = |name| Name::Routine { name, if_exists: false };
         match self {
-            Self::Create(NewRoutine { name, arguments, result, aggregate, .. }) => {
+            Self::Create(NewRoutine { name, arguments, result, aggregate, moving, .. }) => {
                 let mut names = vec![Name::New(name)];
                 let types = arguments.iter_mut().map(|argument| &mut argument.ty).chain(result);
                 names.extend(types.map(Name::Declared));
@@ -109,6 +112,7 @@ impl RoutineOp {
                     names.push(Name::Declared(state));
                     names.extend(finish.iter_mut().chain([step]).map(required));
                 }
+                names.extend(moving.iter_mut().flat_map(|moving| moving.names()));
                 names
             }
             Self::Alter(name, _) | Self::Comment(name, _) => vec![required(name)],

@@ -154,6 +154,7 @@ fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<Ne
         form: Some(if language == Language::Sql { form } else { BodyForm::Text }),
         properties,
         aggregate: None,
+        moving: None,
     })
 }
 

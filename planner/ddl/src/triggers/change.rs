@@ -16,7 +16,7 @@ use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{Expr, Ident};
 
-use super::{NewTrigger, TriggerAction, TriggerOp, switches};
+use super::{NewTrigger, TriggerAction, TriggerOp, switches, trees};
 use crate::messages;
 use crate::subjects::{Subject, Subjects};
 
@@ -150,6 +150,12 @@ impl NewTrigger {
     fn definition(&self, catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<TriggerDef> {
         self.check()?;
         self.check_transition_tables(table)?;
+        for (place, name) in self.columns.iter().enumerate() {
+            if self.columns[..place].contains(name) {
+                let message = format!("column \"{name}\" specified more than once");
+                return error(SqlState::DUPLICATE_COLUMN, message);
+            }
+        }
         let id = |name: &String| catalog.column_of(&table.name, name).map(|column| column.id);
         let columns = self.columns.iter().map(id).collect::<SqlResult<_>>()?;
         Ok(TriggerDef { columns, function: self.function(catalog)?, ..self.def.clone() })
@@ -180,7 +186,14 @@ impl TriggerOp {
                 change.writes.push(codec::put_view(&view)?);
                 Ok(())
             }
-            Ok(Some(table)) => store::change::changed(table, change),
+            Ok(Some(table)) => {
+                if let TriggerAction::Create(new) = &self.action
+                    && new.def.is_for_each_row
+                {
+                    trees::drop_replaced(catalog, &table, &new.def.name, change)?;
+                }
+                store::change::changed(table, change)
+            }
             Err(error) if self.if_exists => {
                 let message = match (&self.action, error.sqlstate) {
                     (_, SqlState::UNDEFINED_TABLE) => format!("{}, skipping", error.message),
@@ -255,6 +268,7 @@ impl TriggerOp {
                 } else {
                     check_free(&def.name).map(|()| None)?
                 };
+                trees::check_name(catalog, old, &def, new.replaces)?;
                 let comment = replaced.and_then(|place| triggers.remove(place).comment);
                 triggers.push(TriggerDef { comment, ..def });
             }
@@ -263,6 +277,7 @@ impl TriggerOp {
                 let place = place(name)?;
                 check_free(to)?;
                 triggers[place].name.clone_from(to);
+                trees::check_name(catalog, old, &triggers[place], false)?;
             }
             TriggerAction::Comment(name, text) => {
                 triggers[place(name)?].comment = text.clone().filter(|text| !text.is_empty())

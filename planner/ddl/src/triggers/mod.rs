@@ -6,6 +6,7 @@ pub mod print;
 mod rights;
 mod switches;
 pub mod syntax;
+pub(crate) mod trees;
 
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::triggers::{Enabled, TriggerDef};

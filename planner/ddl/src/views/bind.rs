@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_bind::tree::{Body, Bound};
 use quorate_bind::{Binder, ViewBase};
-use quorate_catalog::names::{Names, public_alone};
+use quorate_catalog::names::{Names, is_temporary, public_alone};
 use quorate_catalog::roles::Rights;
 use quorate_catalog::roles::privileges::{Need, check_needs};
 use quorate_catalog::store::change::after;
@@ -23,6 +23,7 @@ use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, SelectItem, SetExpr, Statement};
 
 use super::options::ViewOptions;
+use super::row_functions::RowFunctions;
 use super::{NewQuery, NewRelation, RelationKind, ViewOp};
 use crate::bind::Build;
 use crate::steps::Step;
@@ -31,11 +32,36 @@ impl ViewOp {
     pub(crate) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
         let Self::Create(new) = self else { return Ok(()) };
         settle(new, build)?;
+        check_temporary_reads(new, build)?;
         check_options(build.catalog, &new.options, (&new.query.sql, &new.query.reads))?;
         if new.replace {
             refuse_circle(build.catalog, &new.name, &new.query.reads)?;
         }
         Ok(())
+    }
+}
+
+/// Refuses a relation that is meant to outlive a temporary one which it reads.
+fn check_temporary_reads(new: &NewRelation, build: &Build<'_>) -> SqlResult<()> {
+    let catalog = build.catalog;
+    let reads_temporary = new.query.reads.iter().any(|(id, _)| {
+        let table = catalog.table_by_id(*id).map(|table| &table.name);
+        let name = table.or_else(|| Some(&catalog.view_by_id(*id)?.name));
+        name.is_some_and(|name| is_temporary(name.schema()))
+    });
+    let schema = new.name.schema();
+    let current = build.path.iter().find(|schema| !is_temporary(schema));
+    match new.kind {
+        _ if !reads_temporary => Ok(()),
+        RelationKind::Materialized => {
+            let message = "materialized views must not use temporary tables or views";
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        }
+        RelationKind::View if !is_temporary(schema) && current.is_none_or(|of| of != schema) => {
+            let message = "cannot create temporary relation in non-temporary schema";
+            Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -182,7 +208,12 @@ pub(crate) fn refuse_circle(
 pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<Vec<Arc<ViewDef>>> {
     let written: Vec<ObjectId> =
         change.writes.iter().filter_map(|write| object_in(&write.key)).collect();
-    let readers = reading(build.catalog, &written);
+    let mut readers =
+        Vec::from_iter(reading(build.catalog, &written).into_iter().map(|(id, _)| id));
+    let functions = RowFunctions::of(build.catalog, &written);
+    let mut callers = functions.callers(build.catalog);
+    callers.retain(|id| !readers.contains(id));
+    readers.append(&mut callers);
     if readers.is_empty() {
         return Ok(Vec::new());
     }
@@ -202,10 +233,12 @@ pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<
         newer = after(&newer, &Step::Finish(work).apply(&newer, build.system, Timestamp::ZERO)?)?;
     }
     let newer = Arc::new(newer);
-    let broken = readers.iter().filter_map(|(id, _)| {
+    let broken = readers.iter().filter_map(|id| {
         let old = as_view(build.catalog, *id)?;
         let new = as_view(&newer, *id)?;
-        (!works(&newer, &new) && works(build.catalog, &old)).then_some(old)
+        let is_broken =
+            !works(&newer, &new) || functions.shift_columns(&old.sql, build.catalog, &newer);
+        (is_broken && works(build.catalog, &old)).then_some(old)
     });
     Ok(broken.collect())
 }

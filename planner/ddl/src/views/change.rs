@@ -176,6 +176,13 @@ impl NewRelation {
                     "cannot change data type of view column \"{name}\" from {from} to {to}"
                 )));
             }
+            if let Some(from) = &old.recorded.collation
+                && let Some(to) = new.recorded.collation.as_ref().filter(|to| *to != from)
+            {
+                return Err(invalid(format!(
+                    "cannot change collation of view column \"{name}\" from \"{from}\" to \"{to}\""
+                )));
+            }
         }
         let NewQuery { sql, reads, uses, .. } = self.query.clone();
         let plain = ViewDef::of(old.id, old.name.clone(), columns, sql, reads);
@@ -265,7 +272,12 @@ fn refresh(
         let message = format!("\"{name}\" is not a materialized view");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     };
-    let visible = |index: &&IndexDef| index.unique && index.id != IndexId::PRIMARY;
+    let has_only_columns = |index: &IndexDef| {
+        let mut places = index.written_order().into_iter();
+        places.all(|place| table.column(index.columns[place].column).is_some_and(|def| !def.hidden))
+    };
+    let visible =
+        |index: &&IndexDef| index.unique && index.id != IndexId::PRIMARY && has_only_columns(index);
     if concurrently && !table.indexes.iter().filter(visible).any(IndexDef::is_complete) {
         let message =
             format!("cannot refresh materialized view \"{}\" concurrently", name.sql_with_schema());

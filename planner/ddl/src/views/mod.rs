@@ -4,6 +4,7 @@ pub(crate) mod bind;
 pub(crate) mod change;
 pub(crate) mod options;
 mod rights;
+mod row_functions;
 pub mod syntax;
 
 use quorate_catalog::ObjectId;
