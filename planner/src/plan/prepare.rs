@@ -303,7 +303,7 @@ impl Planner {
         let (explain, tree) = explain::options_of(tree)?;
         let count = params.len();
         let build = settings.build(catalog);
-        let binder = build.binder(settings.purpose(), params).leasing_row_types();
+        let binder = build.binder(settings.purpose(), params).leasing_row_types().for_client();
         let bound = binder
             .with_lifted(if lifted.is_empty() { usize::MAX } else { declared })
             .statement(tree)?;

@@ -297,7 +297,8 @@ impl PgArray {
     }
 }
 
-fn check_dimensions(count: usize) -> SqlResult<()> {
+/// Refuses more dimensions than an array may have.
+pub fn check_dimensions(count: usize) -> SqlResult<()> {
     if count > DIMENSIONS_MAX {
         let message = format!(
             "number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})"

@@ -1,7 +1,8 @@
 //! `time`: a time of day, in microseconds since midnight.
 
-use crate::datetime::{DAY, SECOND, parse_timestamp, with_colons};
+use crate::datetime::{DAY, SECOND, days_from_civil, parse_timestamp, with_colons};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::zone::Zone;
 
 /// Reads a time of day: what a timestamp has after its date.
 pub fn parse_time(text: &str) -> SqlResult<i64> {
@@ -9,6 +10,9 @@ pub fn parse_time(text: &str) -> SqlResult<i64> {
         let message = format!("invalid input syntax for type time: \"{text}\"");
         SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
     };
+    if without_region(text).is_some() {
+        return Err(wrong());
+    }
     let trimmed = text.trim();
     let trimmed = trimmed.strip_prefix(['t', 'T']).unwrap_or(trimmed);
     // A date may begin with four digits too.
@@ -22,8 +26,7 @@ pub fn parse_time(text: &str) -> SqlResult<i64> {
     if !trimmed.contains(':') {
         return Err(wrong());
     }
-    let has_date = !trimmed.trim_start_matches(|c: char| c.is_ascii_digit()).starts_with(':');
-    let moment = match has_date {
+    let moment = match has_date(trimmed) {
         true => parse_timestamp(trimmed, false),
         false => parse_timestamp(&format!("2000-01-01 {trimmed}"), false),
     };
@@ -37,6 +40,37 @@ pub fn parse_time(text: &str) -> SqlResult<i64> {
         }
         Err(_) => Err(wrong()),
     }
+}
+
+/// Whether a date precedes the time of day in a text.
+fn has_date(text: &str) -> bool {
+    let text = text.trim_start().trim_start_matches(['t', 'T']);
+    text.contains(':') && !text.trim_start_matches(|c: char| c.is_ascii_digit()).starts_with(':')
+}
+
+/// Splits a text before its last word, if that may be the name of a zone.
+fn split_zone_name(text: &str) -> Option<(&str, &str)> {
+    let (time, name) = text.trim().rsplit_once(' ')?;
+    let is_other = ["am", "pm", "ad", "bc"].iter().any(|word| name.eq_ignore_ascii_case(word));
+    (name.starts_with(|c: char| c.is_ascii_alphabetic()) && !is_other).then_some((time, name))
+}
+
+/// The time before the name of a zone whose offset depends on the date, if the text has no date.
+pub(crate) fn without_region(text: &str) -> Option<&str> {
+    let (time, name) = split_zone_name(text).filter(|(time, _)| !has_date(time))?;
+    let zone =
+        Zone::abbreviated(&name.to_ascii_lowercase()).is_none().then(|| Zone::named(name))??;
+    let offset = |(year, month)| zone.offset_at(days_from_civil(year, month, 1) * DAY);
+    let offsets = [(1800, 1), (2020, 1), (2020, 7)].map(offset);
+    offsets.iter().any(|other| *other != offsets[0]).then_some(time)
+}
+
+/// The time before the name of a zone, and the zone's offset in seconds west.
+pub(crate) fn split_named_zone(text: &str) -> Option<(&str, i32)> {
+    let (time, name) = split_zone_name(text).filter(|_| without_region(text).is_none())?;
+    let moment = format!("{} {name}", if has_date(time) { time } else { "2020-01-01 12:00" });
+    let west = parse_timestamp(&moment, true).ok()? - parse_timestamp(&moment, false).ok()?;
+    Some((time, i32::try_from(west / SECOND).ok().filter(|west| west.abs() < 16 * 3600)?))
 }
 
 /// Appends a time of day.

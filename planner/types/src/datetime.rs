@@ -540,7 +540,7 @@ fn numeric_date(word: &str, is_bc: bool) -> Option<(i64, i64, i64)> {
         let (before, after) = word.split_once(month)?;
         return numeric_date(&format!("{before}-{month}-{after}"), is_bc);
     };
-    if !matches!(separator, '-' | '/' | '.') {
+    if !matches!(separator, '-' | '/' | '.') || with_month_first(word).is_some() {
         return None;
     }
     let parts: Vec<&str> = word.split(separator).collect();
@@ -555,6 +555,13 @@ fn numeric_date(word: &str, is_bc: bool) -> Option<(i64, i64, i64)> {
         fields.number(number)?;
     }
     fields.date(is_bc)
+}
+
+/// Another spelling of a date that ends in the name of its month, as `1999-08-Jan` does.
+/// PostgreSQL does not read such a date.
+pub(crate) fn with_month_first(word: &str) -> Option<String> {
+    let (numbers, month) = word.rsplit_once(['-', '/', '.'])?;
+    month_named(month).map(|_| format!("{month}-{}", numbers.replace(['/', '.'], "-")))
 }
 
 fn month_named(word: &str) -> Option<i64> {

@@ -1,5 +1,7 @@
 //! Reads an interval from text.
 
+use std::borrow::Cow;
+
 use crate::datetime::{DAY, Interval, SECOND, invalid, parse_clock};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::intervals;
@@ -7,6 +9,14 @@ use crate::watchdog;
 
 /// An interval from text: `1 year 2 mons -3 days 04:05:06.7`, `90 minutes`, `1 day ago`.
 pub fn parse_interval(text: &str) -> SqlResult<Interval> {
+    match read_interval(text)? {
+        (span, false) => Ok(span),
+        (_, true) => Err(invalid("interval", text)),
+    }
+}
+
+/// The sum of the parts of a text, and whether the text gives a unit twice.
+pub(crate) fn read_interval(text: &str) -> SqlResult<(Interval, bool)> {
     let wrong = || invalid("interval", text);
     let range = || {
         SqlError::new(
@@ -16,7 +26,9 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
     };
     watchdog::reserve(text.len() * crate::datetime::PARSING_FACTOR);
     let lower = text.trim().to_ascii_lowercase();
+    let is_iso = lower.starts_with('p');
     let lower = intervals::with_units(&lower).ok_or_else(wrong)?;
+    let mut given = Units { may_repeat_years: matches!(lower, Cow::Owned(_)), ..Units::default() };
     let mut total = [0f64; 3];
     let mut micros: i128 = 0;
     let spaced = space_units(&lower).replace("- ", "-").replace("+ ", "+");
@@ -35,13 +47,19 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
             let body = word.trim_start_matches(['-', '+']);
             let clock = parse_clock(body).ok_or_else(wrong)?;
             micros += i128::from(if word.starts_with('-') { -clock } else { clock });
+            given.add_all(&["h", "m", "s", "ms", "us"]);
             i += 1;
             continue;
         }
-        let count: f64 = word.parse().map_err(|_| wrong())?;
+        let count = word.parse::<f64>().ok().filter(|count| !count.is_nan());
+        let count = count.filter(|_| !word.contains("inf")).ok_or_else(wrong)?;
         // A number without a unit is seconds.
         let unit = words.get(i + 1).copied().unwrap_or("s");
         let (slot, factor) = interval_unit(unit).ok_or_else(wrong)?;
+        given.add((slot, factor));
+        if (slot, factor) == (2, SECOND as f64) && count.fract() != 0.0 {
+            given.add_all(&["ms", "us"]);
+        }
         match slot {
             2 => micros += (count * factor).round_ties_even() as i128,
             // A part of a year is whole months.
@@ -61,11 +79,35 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
     let narrow = |n: f64| {
         if n.abs() > f64::from(i32::MAX) { Err(range()) } else { Ok(n as i32 * sign) }
     };
-    Ok(Interval {
+    let span = Interval {
         months: narrow(total[0])?,
         days: narrow(total[1])?,
         micros: i64::try_from(micros * i128::from(sign)).map_err(|_| range())?,
-    })
+    };
+    Ok((span, given.has_repeat && !is_iso))
+}
+
+/// The units that a text has given, as [`interval_unit`] describes them.
+#[derive(Default)]
+struct Units {
+    known: Vec<(usize, f64)>,
+    /// The years of `1-2` do not count as given.
+    may_repeat_years: bool,
+    has_repeat: bool,
+}
+
+impl Units {
+    fn add(&mut self, unit: (usize, f64)) {
+        if self.known.contains(&unit) {
+            self.has_repeat |= !(self.may_repeat_years && Some(unit) == interval_unit("year"));
+        } else {
+            self.known.push(unit);
+        }
+    }
+
+    fn add_all(&mut self, names: &[&str]) {
+        names.iter().filter_map(|name| interval_unit(name)).for_each(|unit| self.add(unit));
+    }
 }
 
 /// A fraction of a month is days of 30, a fraction of a day is time.

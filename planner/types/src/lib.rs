@@ -57,6 +57,7 @@ pub mod keyenc;
 pub mod keywords;
 pub mod letters;
 pub mod locale;
+pub mod loose_input;
 pub mod memory;
 pub mod moment;
 pub mod names;

@@ -63,6 +63,7 @@ impl Binder<'_> {
     pub(super) fn sort_key(&mut self, expr: Expr, direction: Direction) -> SqlResult<SortKey> {
         let expr = self.known(expr)?;
         check_key(expr.ty, "ordering")?;
+        self.check_key_collation(&expr)?;
         Ok(SortKey { expr, direction })
     }
 
@@ -87,6 +88,7 @@ impl Binder<'_> {
             let message = "count(*) must be used to call a parameterless aggregate function";
             return error(SqlState::WRONG_OBJECT_TYPE, message);
         }
+        self.check_explicit_collations(&args)?;
         let args = self.shown_by(name, args)?;
         let resolved =
             aggregates::resolve(name, &args.iter().map(Expr::as_arg).collect::<Vec<_>>())?;
@@ -199,6 +201,15 @@ impl Binder<'_> {
         order: Vec<SortKey>,
         filter: Option<Expr>,
     ) -> SqlResult<Expr> {
+        let innermost = |parts: &mut dyn Iterator<Item = &Expr>| {
+            parts.flat_map(Expr::columns).map(|col| self.facts[col.index()].level).max()
+        };
+        let level = innermost(&mut order.iter().map(|key| &key.expr).chain(&filter));
+        if level.is_some() && innermost(&mut direct.iter()) > level && self.is_passing() {
+            let message = "outer-level aggregate cannot contain a lower-level variable in its \
+                direct arguments";
+            return error(SqlState::GROUPING_ERROR, message);
+        }
         let ([key], true) = (order.as_slice(), is_ordered_set(name)) else {
             return match name {
                 "rank" | "dense_rank" | "percent_rank" | "cume_dist" => {
@@ -246,7 +257,7 @@ impl Binder<'_> {
     }
 
     /// The level of the innermost query whose columns some expressions read.
-    fn level_of(&self, columns: &Cols, what: &str) -> SqlResult<usize> {
+    pub(super) fn level_of(&self, columns: &Cols, what: &str) -> SqlResult<usize> {
         let innermost = columns.iter().map(|col| self.facts[col.index()].level).max();
         let place = innermost.unwrap_or(usize::MAX).min(self.levels.len() - 1);
         let level = &self.levels[place];

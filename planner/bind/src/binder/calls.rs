@@ -252,8 +252,15 @@ impl Binder<'_> {
                 {
                     unknown(&form.value.to_uppercase())
                 }
+                FunctionArgExpr::Expr(argument @ ast::Expr::Identifier(name)) => {
+                    let value = self.expr(argument)?;
+                    self.as_table_row(value, &[folded(name)])?
+                }
                 FunctionArgExpr::Expr(argument) => self.expr(argument)?,
-                FunctionArgExpr::QualifiedWildcard(name) => self.starred_row(name)?,
+                FunctionArgExpr::QualifiedWildcard(name) => {
+                    let row = self.starred_row(name)?;
+                    self.as_table_row(row, &name_parts(name))?
+                }
                 FunctionArgExpr::Wildcard if args.len() == 1 => continue,
                 _ => return Err(SqlError::syntax("syntax error at or near \"*\"")),
             };
@@ -340,6 +347,14 @@ impl Binder<'_> {
                 let moment = Moment::of(now.ty)
                     .ok_or_else(|| SqlError::internal("a clock without digits"))?;
                 self.cast(now, PgType::Rounded(moment, digits))
+            }
+            // `name(row)` is another way to write `(row).name`.
+            (_, [row])
+                if quorate_types::RowType::in_type(row.ty).is_some()
+                    && (REGISTRY.named(name).is_empty() || PgType::by_name(name).is_some())
+                    && let Ok(value) = super::expr::field(row.clone(), name) =>
+            {
+                Ok(value)
             }
             (_, [_])
                 if REGISTRY.named(name).is_empty()

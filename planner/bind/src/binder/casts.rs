@@ -10,6 +10,7 @@ use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_OID, TYPE_OID
 use quorate_types::array::element_of;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::loose_input::respelled;
 use quorate_types::simple::object_ids;
 use quorate_types::text::from_text;
 use quorate_types::{Moment, PgType, RowType, Simple};
@@ -155,6 +156,8 @@ impl Binder<'_> {
     }
 
     fn typed_literal(&mut self, text: &str, ty: PgType) -> SqlResult<Expr> {
+        let respelled = (!self.is_passing()).then(|| respelled(text, ty)).flatten();
+        let text = respelled.as_deref().unwrap_or(text);
         let oid = |oid: u32| Datum::Int(oid.into());
         let value = match ty {
             PgType::RegClass | PgType::RegType if text == "-" => oid(0),

@@ -123,6 +123,11 @@ impl Binder<'_> {
         }
     }
 
+    /// The constraints of the domain that a value has.
+    pub(super) fn domain_use_of(&self, value: &Expr) -> Option<DomainUse> {
+        self.context.catalog.type_by_id(self.domain_of(value)?)?.domain()
+    }
+
     /// The domain that all of some values have.
     pub(super) fn shared_domain(&self, values: &[Expr]) -> Option<ObjectId> {
         let (first, others) = values.split_first()?;

@@ -365,6 +365,7 @@ impl Binder<'_> {
         {
             return error(SqlState::DATATYPE_MISMATCH, "array subscript must have type integer");
         }
+        self.check_subscripts(&args, steps.len())?;
         self.call(if is_slice { "pg_slice" } else { "pg_subscript" }, args)
     }
 
@@ -383,6 +384,10 @@ impl Binder<'_> {
                     "Explicitly cast to the desired type, for example ARRAY[]::integer[].",
                 ));
             };
+            if matches!(ty, PgType::Array(of) if of.is_vector()) && self.is_passing() {
+                let message = format!("array is not a valid {}", ty.typname());
+                return error(SqlState::DATATYPE_MISMATCH, message);
+            }
             return Ok(Expr::constant(PgArray::of(Vec::<Datum<'_>>::new()).datum(element)?, ty));
         }
         let mut items = Vec::with_capacity(listed.len());

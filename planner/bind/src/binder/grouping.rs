@@ -105,8 +105,13 @@ impl Binder<'_> {
             Rollup(lists) | Cube(lists) | GroupingSets(lists) => Some(lists),
             _ => None,
         });
+        if sets.clone().next().is_none() {
+            return;
+        }
+        let plain =
+            items.iter().filter(|item| !matches!(item, Rollup(_) | Cube(_) | GroupingSets(_)));
         let mut keys: Vec<usize> = Vec::new();
-        for key in sets.flatten().flatten() {
+        for key in plain.chain(sets.flatten().flatten()) {
             let place = list.place_named(key, "GROUP BY").ok().flatten();
             let Some(place) = place.filter(|place| !keys.contains(place)) else { continue };
             if self.is_input(key).unwrap_or(true) {
@@ -178,6 +183,9 @@ impl Binder<'_> {
         let mut calls = std::mem::take(&mut self.level().aggregates);
         let inputs = rel.defined();
         let dependent = self.dependent_columns(&keys, &sets);
+        let is_checked = self.is_passing();
+        let direct = self.level().direct.iter().filter(|_| is_checked);
+        let mut direct: Vec<Expr> = direct.map(|(_, value)| value.clone()).collect();
         let mut ungrouped = None;
         let mut grouped = |part: &Expr| {
             if let Some((col, key)) = keys.iter().find(|(_, key)| {
@@ -198,6 +206,7 @@ impl Binder<'_> {
             Some(Expr::column(column, part.ty))
         };
         above.into_iter().for_each(|expr| expr.replace(&mut grouped));
+        direct.iter_mut().for_each(|value| value.replace(&mut grouped));
         if let Some(col) = ungrouped {
             let name = &self.columns[col.index()].name;
             let message = format!(
@@ -223,10 +232,12 @@ impl Binder<'_> {
         let groupings = std::mem::take(&mut self.level().groupings).into_iter();
         let groupings =
             groupings.map(|(col, args)| Ok((col, grouping_bits(&args, &keys, &sets, set)?)));
-        let groupings = groupings.collect::<SqlResult<_>>()?;
+        let mut values: Vec<(Col, Expr)> = groupings.collect::<SqlResult<_>>()?;
+        let numbered = set.map(|col| (&sets[..], col));
+        values.extend(self.fill_direct_arguments(&mut calls, &keys, numbered));
         Ok(rel
             .then(Op::Aggregate { keys, calls, sets: set.map(|col| (sets, col)) })
-            .compute(groupings))
+            .compute(values))
     }
 
     fn key_column(&mut self, key: &Expr) -> Col {

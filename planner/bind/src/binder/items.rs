@@ -62,6 +62,8 @@ pub(super) struct Level {
     pub is_sealed: bool,
     pub place: Place,
     pub aggregates: Vec<(Col, AggregateCall)>,
+    /// The direct arguments of `rank(…) WITHIN GROUP` and its like, each with its placeholder.
+    pub direct: Vec<(Col, Expr)>,
     /// The calls of `GROUPING`.
     pub groupings: Vec<(Col, Vec<Expr>)>,
     pub windows: Vec<(Col, Window, WindowCall)>,

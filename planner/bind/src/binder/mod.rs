@@ -50,6 +50,7 @@ mod search;
 mod select;
 mod sharing;
 mod stored;
+mod strictness;
 mod table_functions;
 mod triggers;
 mod updatable;
@@ -152,6 +153,10 @@ struct Facts {
     merges: Cols,
     /// The collation of its texts.
     collation: Derived,
+    /// Whether a `COLLATE` gives it that collation.
+    is_collated: bool,
+    /// Whether the sides of a `UNION ALL` give it different collations.
+    is_indeterminate: bool,
 }
 
 /// The state of binding one statement.
@@ -182,6 +187,8 @@ pub struct Binder<'a> {
     in_policies_of: Vec<ObjectId>,
     /// Whether the statement uses a table with row-level security.
     is_for_viewer: bool,
+    /// Whether a client has sent the statement, which is not stored.
+    is_for_client: bool,
     /// The next `WHERE` clause stands for the condition of a policy.
     filter_is_policy: bool,
     reads: Reads,
@@ -243,6 +250,7 @@ impl<'a> Binder<'a> {
             secured_rows: BTreeMap::new(),
             in_policies_of: Vec::new(),
             is_for_viewer: false,
+            is_for_client: false,
             filter_is_policy: false,
             reads: Vec::new(),
             notes: None,
@@ -453,6 +461,8 @@ impl<'a> Binder<'a> {
             declared: ty.without_modifier(),
             origin: (0, 0),
             merges: Cols::new(),
+            is_collated: false,
+            is_indeterminate: false,
             collation,
         });
         col
@@ -464,8 +474,12 @@ impl<'a> Binder<'a> {
         let origin = expr.as_column().map_or((0, 0), |col| self.facts[col.index()].origin);
         let declared = self.declared_type(expr);
         self.columns[col.index()].domain = self.domain_of(expr);
-        self.facts[col.index()].collation = self.collation_of(expr).of_column();
+        let derived = self.collation_of(expr);
+        let is_indeterminate = self.is_indeterminate(expr);
         let facts = &mut self.facts[col.index()];
+        facts.collation = derived.of_column();
+        facts.is_collated = derived.origin == quorate_types::collation::Origin::Explicit;
+        facts.is_indeterminate = is_indeterminate;
         (facts.declared, facts.origin) = (declared, origin);
         col
     }

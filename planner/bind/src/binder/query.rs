@@ -287,9 +287,14 @@ impl Binder<'_> {
         }
         let (mut lists, mut outputs) = (vec![Vec::new(), Vec::new()], Vec::new());
         for (first, second) in left.outputs.into_iter().zip(right.outputs) {
-            let (values, output) =
-                self.unified_column(word, first.name, vec![first.expr, second.expr])?;
+            let mut sides = [first.expr, second.expr];
+            let conflict = self.conflict_of_sides(&mut sides);
+            let (values, output) = self.unified_column(word, first.name, sides.into())?;
+            if let Some(col) = output.expr.as_column() {
+                self.facts[col.index()].is_indeterminate = conflict.is_some();
+            }
             if is_distinct || operator != SetOperator::Append {
+                conflict.map_or(Ok(()), Err)?;
                 self.check_equality(output.expr.ty)?;
                 let derived = self.common_collation(values.iter());
                 if let Some(rival) = derived.rival.filter(|_| self.reader.depth == 0) {

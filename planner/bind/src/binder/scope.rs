@@ -20,6 +20,7 @@ impl Binder<'_> {
             is_sealed: false,
             place,
             aggregates: Vec::new(),
+            direct: Vec::new(),
             groupings: Vec::new(),
             windows: Vec::new(),
             window_keys: Vec::new(),
@@ -202,6 +203,18 @@ impl Binder<'_> {
         let ty = row.ty;
         let is_missing = self.column(presence).is_null();
         Ok(Expr::new(Kind::Case, ty, vec![is_missing, Expr::null(ty), row]))
+    }
+
+    /// Gives the whole row of a table its type back if an alias has renamed the columns. A
+    /// function sees the table's names.
+    pub(super) fn as_table_row(&mut self, value: Expr, name: &[String]) -> SqlResult<Expr> {
+        let found = RowType::in_type(value.ty)
+            .filter(|row| row.is_anonymous() && matches!(value.kind, Kind::Row | Kind::Case));
+        let Some(found) = found else { return Ok(value) };
+        match self.find_item(name).ok().flatten().and_then(|item| item.row_type) {
+            Some(ty) if ty.types().eq(found.types()) => self.convert(value, ty.ty(), false),
+            _ => Ok(value),
+        }
     }
 
     /// A composite value of an anonymous type.

@@ -383,6 +383,13 @@ impl Binder<'_> {
         if tied.is_some() && ties.is_empty() {
             return Err(SqlError::syntax("WITH TIES cannot be specified without ORDER BY clause"));
         }
+        if let Some(ast::Expr::Value(count)) = tied.as_deref().map(unnested)
+            && count.value == ast::Value::Null
+            && self.is_passing()
+        {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return error(SqlState::INVALID_ROW_COUNT_IN_LIMIT, message);
+        }
         let mut bind = |expr: Option<&ast::Expr>, clause: &'static str| {
             let Some(expr) = expr else { return Ok(Expr::null(PgType::Int8)) };
             let value = self.in_place(Place::plain(clause), |binder| binder.expr(expr))?;

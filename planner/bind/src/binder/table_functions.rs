@@ -169,7 +169,12 @@ impl Binder<'_> {
         };
         let value = self.column(call.column);
         let outputs = match RowType::in_type(value.ty) {
-            Some(_) => self.all_fields(value)?,
+            Some(row) => {
+                if self.is_passing() {
+                    check_defined(&row.def().fields, defined)?;
+                }
+                self.all_fields(value)?
+            }
             None if !defined.is_empty() => {
                 return Err(SqlError::syntax(
                     "a column definition list is only allowed for functions returning \"record\"",
@@ -222,7 +227,12 @@ impl Binder<'_> {
             fields,
         )?;
         let domains = ty.map(|ty| self.domains_of_fields(ty)).unwrap_or_default();
-        let row = self.in_domains(row, &domains)?;
+        let mut row = self.in_domains(row, &domains)?;
+        if let (Some(ty), Some(domain)) = (ty, base.and_then(|base| self.domain_use_of(base))) {
+            let whole = self.in_domain(Expr::new(Kind::Row, ty.ty(), row), &domain)?;
+            let field = |(place, ty)| Expr::new(Kind::Field(place), ty, vec![whole.clone()]);
+            row = ty.types().enumerate().map(field).collect();
+        }
         Ok(Some((
             call,
             fields
@@ -245,6 +255,7 @@ impl Binder<'_> {
             source = self.set_in_list(&format!("{kind}_array_elements"), vec![source])?;
         }
         let ty = args[0].ty;
+        let domain = self.domain_use_of(&args[0]);
         super::sharing::share(vec![args.remove(0), source], |shared| {
             let def = RowType::in_type(ty).map(RowType::def);
             let fields = def.as_ref().map_or(&[][..], |def| &def.fields);
@@ -252,6 +263,7 @@ impl Binder<'_> {
             let domains = RowType::in_type(ty).map(|ty| self.domains_of_fields(ty));
             let row =
                 Expr::new(Kind::Row, ty, self.in_domains(fields, &domains.unwrap_or_default())?);
+            let row = domain.iter().try_fold(row, |row, domain| self.in_domain(row, domain))?;
             Ok(Expr::new(Kind::Case, ty, vec![shared[1].clone().is_null(), shared[0].clone(), row]))
         })
     }
@@ -261,6 +273,7 @@ impl Binder<'_> {
         let pairs = self.argument(pairs, PgType::Simple(quorate_types::Simple::Hstore), "#=")?;
         let ty = row.ty;
         let row_type = RowType::in_type(row.ty);
+        let domain = self.domain_use_of(&row);
         super::sharing::share(vec![row, pairs], |shared| {
             let def = row_type.map(RowType::def);
             let mut fields = Vec::new();
@@ -278,6 +291,7 @@ impl Binder<'_> {
             }
             let domains = row_type.map(|ty| self.domains_of_fields(ty)).unwrap_or_default();
             let row = Expr::new(Kind::Row, ty, self.in_domains(fields, &domains)?);
+            let row = domain.iter().try_fold(row, |row, domain| self.in_domain(row, domain))?;
             Ok(Expr::new(Kind::Case, ty, vec![shared[1].clone().is_null(), shared[0].clone(), row]))
         })
     }

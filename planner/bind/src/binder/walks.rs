@@ -36,6 +36,13 @@ impl Binder<'_> {
             let (kind, names, name) = &calls[0];
             let places =
                 names.iter().map(|name| place_of(name, outputs)).collect::<SqlResult<Vec<_>>>()?;
+            let twice = (0..places.len()).find(|at| places[..*at].contains(&places[*at]));
+            if let Some(at) = twice.filter(|_| self.is_passing()) {
+                let word = if kind == "cycle" { "cycle" } else { "search" };
+                let name = &outputs[places[at]].name;
+                let message = format!("{word} column \"{name}\" specified more than once");
+                return error(SqlState::DUPLICATE_COLUMN, message);
+            }
             match (kind.as_str(), calls.get(1)) {
                 ("cycle", Some((_, marks, path))) => {
                     let marks = if marks.is_empty() {

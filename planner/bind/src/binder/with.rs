@@ -244,6 +244,9 @@ impl Binder<'_> {
         self.named[place].state = State::Recurring(iteration);
         let step = self.step(right, (place, &cte.alias), &mut outputs, &added)?;
         check_step(&step.rel, id, &name, is_distinct)?;
+        for (number, (first, next)) in (1..).zip(start.outputs.iter().zip(&step.outputs)) {
+            self.check_recursive_collation((&name, number), &first.expr, &next.expr)?;
+        }
         let lists = self.recursive_outputs(&outputs, [start.outputs, step.outputs], is_distinct)?;
         let op = Op::Recursive {
             id,

@@ -43,6 +43,7 @@ pub const CHANGES: &[Change] = &[
         words: &["to_char", "to_date", "to_number", "to_timestamp"],
         needs_collation: false,
     },
+    Change { format: 38, words: &["gcd", "websearch_to_tsquery"], needs_collation: false },
     Change { format: 38, words: &["russian"], needs_collation: false },
     Change {
         format: Feature::CaseRules.format(),

@@ -31,6 +31,10 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         _ => return Err(r.error()),
     };
     r.end()?;
+    if matches!(&new, NewCollation::Like(other) if other.local() == "default") {
+        let message = "collation \"default\" cannot be copied";
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
     Ok(Some(DdlOp::Collation(CollationOp::Create { name, if_not_exists, new })))
 }
 
@@ -57,7 +61,7 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
             }
         }
     }
-    match locale {
+    match locale.filter(|_| !is_icu || given.iter().any(|(name, _)| name == "locale")) {
         None => invalid("parameter \"locale\" must be specified"),
         Some(locale) if is_icu => Ok(NewCollation::Of(Some(locale.to_owned()), is_deterministic)),
         Some(locale) if is_deterministic && BYTEWISE.contains(&locale) => {

@@ -111,9 +111,14 @@ fn check_arguments(def: &RoutineDef, catalog: &CatalogSnapshot) -> SqlResult<()>
 
 fn check_pseudo_types(def: &RoutineDef) -> SqlResult<()> {
     let mut results = def.outputs().map(|argument| argument.ty).chain([def.result]);
-    if results.any(RoutineType::is_polymorphic)
-        && !def.inputs().any(|argument| argument.ty.is_polymorphic())
-    {
+    let family = |ty: RoutineType| {
+        let is_common =
+            matches!(ty, RoutineType::Pseudo(Pseudo::AnyCompatible | Pseudo::AnyCompatibleArray));
+        ty.is_polymorphic().then_some(is_common)
+    };
+    if results.any(|ty| {
+        ty.is_polymorphic() && !def.inputs().any(|argument| family(argument.ty) == family(ty))
+    }) {
         return invalid("cannot determine result data type");
     }
     let takes =

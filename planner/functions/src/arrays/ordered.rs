@@ -100,12 +100,12 @@ fn percentiles(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     match element_of(call.types[0]) {
         None => one(&v[0]),
         Some(_) if values.is_empty() => Ok(Datum::Null),
-        Some(item_type) => {
-            let parts = elements(&v[0], item_type)?;
-            let found = parts.iter().reported().map(one).collect::<SqlResult<Vec<_>>>()?;
+        Some(_) => {
+            let PgArray { dimensions, items } = super::array(&v[0], call.types[0])?;
+            let items = items.iter().reported().map(one).collect::<SqlResult<Vec<_>>>()?;
             let ret =
                 element_of(call.ret).ok_or_else(|| SqlError::internal("an array expected"))?;
-            PgArray::of(found).datum(ret)
+            PgArray { dimensions, items }.datum(ret)
         }
     }
 }

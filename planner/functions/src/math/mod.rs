@@ -392,10 +392,10 @@ fn scale_of(a: &Numeric, b: &Numeric) -> i32 {
 
 /// The largest number that both are multiples of.
 fn common_divisor(mut a: Numeric, mut b: Numeric) -> SqlResult<Numeric> {
+    if !matches!((&a, &b), (Numeric::Finite { .. }, Numeric::Finite { .. })) {
+        return Ok(Numeric::NaN);
+    }
     while b.sign() != Some(0) {
-        if !matches!((&a, &b), (Numeric::Finite { .. }, Numeric::Finite { .. })) {
-            return Ok(Numeric::NaN);
-        }
         let rest = a.rem(&b)?;
         (a, b) = (b, rest);
     }

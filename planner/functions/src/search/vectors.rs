@@ -81,12 +81,26 @@ fn parts(value: &Json, out: &mut Vec<(&'static str, String)>) {
     }
 }
 
+/// Checks that the kinds of parts are given as a string or as an array of strings.
+fn check_flags(flags: &Json) -> SqlResult<()> {
+    let is_string = |flag: &Json| matches!(flag, Json::String(_));
+    let message = match flags {
+        Json::String(_) => return Ok(()),
+        Json::Array(items) if items.iter().all(|item| is_string(&item.value)) => return Ok(()),
+        Json::Object(_) => "wrong flag type, only arrays and scalars are allowed",
+        _ => "flag array element is not a string",
+    };
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
+}
+
 fn document(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let text = |at: usize| v[at].bytes().map(String::from_utf8_lossy);
     let (config, _) = super::configured(call, v)?;
     let (mut found, mut flags) = (Vec::new(), Vec::new());
     parts(&json::parse(&text(v.len() - 2)?)?.value, &mut found);
-    parts(&json::parse(&text(v.len() - 1)?.to_lowercase())?.value, &mut flags);
+    let chosen = json::parse(&text(v.len() - 1)?.to_lowercase())?;
+    check_flags(&chosen.value)?;
+    parts(&chosen.value, &mut flags);
     let known = ["all", "key", "string", "numeric", "boolean"];
     if let Some((_, flag)) =
         flags.iter().find(|(kind, flag)| *kind != "string" || !known.contains(&flag.as_str()))

@@ -549,6 +549,9 @@ fn date_bin(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let step = i128::from(stride.days) * i128::from(DAY) + i128::from(stride.micros);
+    if i64::try_from(step).is_err() {
+        return wrong("interval out of range");
+    }
     if step <= 0 {
         return wrong("stride must be greater than zero");
     }

@@ -205,6 +205,9 @@ impl Invocation {
     /// Calls the function with the elements of its last argument.
     fn spread(&self, args: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         let fixed = args.len() - 1;
+        if self.function.0.name == "format" && args[fixed].is_null() && fixed > 0 {
+            return apply(self.function, &self.types[..fixed], self.ret, &args[..fixed]);
+        }
         let Some(element) =
             quorate_types::array::element_of(self.types[fixed]).filter(|_| !args[fixed].is_null())
         else {

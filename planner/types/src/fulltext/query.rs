@@ -448,8 +448,12 @@ impl Query {
                 rest = &rest[2..];
                 continue;
             }
-            let not = rest.starts_with('-') && rest[1..].starts_with(|c: char| !c.is_whitespace());
-            rest = if not { rest[1..].trim_start_matches(is_gap) } else { rest };
+            let operand = rest.trim_start_matches(|c| c == '-' || is_gap(c));
+            let nots = rest[..rest.len() - operand.len()].matches('-').count();
+            rest = operand;
+            if rest.is_empty() {
+                break;
+            }
             let node = match rest.strip_prefix('"') {
                 Some(quoted) => {
                     let end = quoted.find('"').unwrap_or(quoted.len());
@@ -464,7 +468,9 @@ impl Query {
                     words(config, word, Join::Phrase, 0, false)
                 }
             };
-            let node = if not { Node::Not(node.into()) } else { node };
+            // PostgreSQL refuses more than 32 of them. Beyond that, each pair cancels out.
+            let nots = nots.min(32 + nots % 2);
+            let node = (0..nots).fold(node, |node, _| Node::Not(node.into()));
             all = Some(match all {
                 Some(before) => Node::And(before.into(), node.into()),
                 None => node,

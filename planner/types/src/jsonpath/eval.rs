@@ -440,6 +440,15 @@ fn of_number(method: &str, item: &Json) -> SqlResult<Numeric> {
     match method {
         "ceiling" | "floor" => number.whole(method == "ceiling"),
         "abs" if number.sign() == Some(-1) => Ok(number.neg()),
+        "double"
+            if matches!(item, Json::Number(_))
+                && float(&item.text())
+                    .is_none_or(|near| near == 0.0 && number.sign() != Some(0)) =>
+        {
+            let message = "numeric argument of jsonpath item method .double() is out of range \
+                for type double precision";
+            Err(SqlError::new(SqlState::NON_NUMERIC_JSON_ITEM, message))
+        }
         _ => Ok(number),
     }
 }

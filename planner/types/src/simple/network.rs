@@ -235,7 +235,19 @@ fn mac(text: &str) -> Option<Vec<u8>> {
 }
 
 pub(super) fn parse_mac(text: &str) -> SqlResult<Vec<u8>> {
-    mac(text).filter(|mac| mac.len() == 6).ok_or_else(|| wrong(Simple::MacAddr, text))
+    let bytes = mac(text).filter(|mac| mac.len() == 6 && has_usual_groups(text));
+    bytes.ok_or_else(|| wrong(Simple::MacAddr, text))
+}
+
+/// Whether the digits of a `macaddr` are grouped in one of the ways that PostgreSQL reads.
+fn has_usual_groups(text: &str) -> bool {
+    let counts = [':', '-', '.'].map(|separator| text.matches(separator).count());
+    matches!(counts, [0 | 1 | 5, 0, 0] | [0, 1 | 2 | 5, 0] | [0, 0, 2])
+}
+
+/// The digits of a `macaddr` that is grouped in another way.
+pub(crate) fn ungrouped_mac(text: &str) -> Option<String> {
+    mac(text).filter(|_| !has_usual_groups(text)).map(|_| text.replace([':', '-', '.'], ""))
 }
 
 /// The longer form of an address.

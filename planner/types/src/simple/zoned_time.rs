@@ -51,10 +51,11 @@ fn split_zone(text: &str) -> Option<(&str, i32)> {
 pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
     watchdog::reserve(text.len() * PARSING_FACTOR);
     let trimmed = text.trim();
-    let (time, west) = match split_zone(trimmed) {
-        Some(found) => found,
-        None => (trimmed, zone::west_of_session()?),
-    };
+    let (time, west) =
+        match crate::clock_time::split_named_zone(trimmed).or_else(|| split_zone(trimmed)) {
+            Some(found) => found,
+            None => (trimmed, zone::west_of_session()?),
+        };
     let micros = parse_time(time).map_err(|mut error| {
         if error.sqlstate == SqlState::INVALID_DATETIME_FORMAT {
             error.message = wrong(Simple::TimeTz, text).message.clone();
