@@ -56,13 +56,12 @@ pub(crate) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
 /// What follows `CREATE STATISTICS`. An object without a name goes into the schema of its table.
 fn statistics(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let is_named = !r.take("on") && !r.take_token(&Token::LParen);
-    if !is_named {
-        let from = r.tokens.iter().rposition(|token| is_word(Some(token), "from"));
-        r.at = from.map_or(r.tokens.len(), |at| at + 1);
-    }
-    let name = r.object()?;
+    let name = is_named.then(|| r.object()).transpose()?;
+    let from = r.tokens.iter().rposition(|token| is_word(Some(token), "from"));
+    r.at = from.map_or(r.tokens.len(), |at| at + 1);
+    let table = r.object()?;
     r.rest();
-    Ok(StatementKind::CreateStatistics(name, is_named))
+    Ok(StatementKind::CreateStatistics(table, name))
 }
 
 fn noted(command: String, state: SqlState, message: &str, r: &mut Reader<'_>) -> StatementKind {

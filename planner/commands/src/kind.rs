@@ -123,9 +123,8 @@ pub enum StatementKind {
     Reindex(Reindex),
     /// A command that only sends a notice: the tag to return, and the notice.
     Noted(String, Box<SqlError>),
-    /// `CREATE STATISTICS`, which keeps nothing: a name in the schema of the new object. The name
-    /// is that of its table unless the flag is set.
-    CreateStatistics(QualifiedName, bool),
+    /// `CREATE STATISTICS`, which keeps nothing: the table, and the object's name if it has one.
+    CreateStatistics(QualifiedName, Option<QualifiedName>),
     /// `LOCK TABLE`
     LockTable(LockTable),
 }

@@ -29,7 +29,7 @@ impl StatementKind {
             },
             Self::LockTable(lock) => lock.tables.iter_mut().collect(),
             Self::Maintenance(maintenance) => maintenance.tables.iter_mut().collect(),
-            Self::CreateStatistics(name, false)
+            Self::CreateStatistics(name, None)
             | Self::Reindex(Reindex::Index(name) | Reindex::Table(name))
             | Self::Cluster(
                 ClusterCommand::Check(Checked::Table(name))
@@ -58,7 +58,10 @@ impl StatementKind {
     pub fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
         match self {
             Self::Ddl(op) => op.resolve_names(names),
-            Self::CreateStatistics(name, true) => names.created(name).map(|new| *name = new),
+            Self::CreateStatistics(table, Some(name)) => {
+                *table = names.resolve(table)?;
+                names.created(name).map(|new| *name = new)
+            }
             _ => self
                 .relations()
                 .into_iter()

@@ -93,6 +93,12 @@ impl<'a> Build<'a> {
         Ok(value)
     }
 
+    /// Whether two texts are the same expression over a table's rows, however they are spelled.
+    pub(crate) fn means_alike(&self, table: &TableDef, a: &str, b: &str) -> bool {
+        let both = || self.plain().over_row(table, &[(a, None), (b, None)], INDEX);
+        a == b || both().is_ok_and(|both| both.bound.1[0] == both.bound.1[1])
+    }
+
     /// The type of an expression over a table's rows that must be immutable.
     pub(crate) fn type_of(
         &self,
@@ -129,6 +135,7 @@ impl DdlOp {
     /// The statement with its texts in their stored form, and with what the binder has found.
     pub fn bind(&self, build: &Build<'_>) -> SqlResult<Self> {
         let mut op = self.checked_against_partitions(build.catalog)?;
+        op.check_allowed(build)?;
         match &mut op {
             Self::Table(op) => op.bind(build),
             Self::Index(op) => op.bind(build),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_catalog::expressions::with_column_renamed;
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::partitions::Bound;
-use quorate_catalog::partitions::keys::copy_in;
+use quorate_catalog::partitions::keys::{copy_in, foreign_key_in};
 use quorate_catalog::tables::foreign_keys::{key_index, referring};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, TableDef, TypeDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -115,7 +115,17 @@ impl Alteration {
                 || table.foreign_keys.iter().any(|key| key.name == *name)
         };
         let unnamed = |key: &NewKey| NewKey { name: None, ignores_deferral: false, ..key.clone() };
+        let foreign_key = |name: &String| {
+            let original = parent.foreign_keys.iter().find(|key| key.name == *name)?;
+            Some(foreign_key_in(partition, (parent, original))?.name.clone())
+        };
         Some(match self {
+            Self::DropConstraint { name, .. } if let Some(name) = foreign_key(name) => {
+                Self::DropConstraint { name, if_exists: true, cascade: false }
+            }
+            Self::SetDeferral(name, deferred) if let Some(name) = foreign_key(name) => {
+                Self::SetDeferral(name, *deferred)
+            }
             Self::AddUnique(key) => Self::AddUnique(unnamed(key)),
             Self::AddPrimaryKey(key) => Self::AddPrimaryKey(unnamed(key)),
             Self::AddForeignKey(key, not_valid) => {
@@ -145,6 +155,7 @@ impl Alteration {
             | Self::SetDefault(..)
             | Self::SetNullable(..)
             | Self::SetType(..)
+            | Self::DropExpression(..)
             | Self::Rewrite(..)
             | Self::AddCheck(..)
             | Self::SetDeferral(..)
@@ -239,7 +250,7 @@ impl DdlOp {
     }
 
     /// `DROP TYPE … CASCADE` and `DROP COLLATION … CASCADE` drop a column of a primary key by an
-    /// alteration, which copies the rows.
+    /// alteration, which copies the rows. A column of a partition key takes its table along.
     fn dropped_key_columns(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
         let dropped: Vec<ColumnBasis<'_>> = match self {
             Self::Type(TypeOp::Drop { names, mode }) if mode.cascade => {
@@ -255,7 +266,16 @@ impl DdlOp {
         let is_dropped =
             |column: &&ColumnDef| dropped.iter().any(|basis| basis.is_needed_by(column));
         let mut parts = Vec::new();
-        for table in catalog.tables().filter(|table| table.partition_of.is_none()) {
+        let loses_key = |table: &&Arc<TableDef>| {
+            let mut key = table.partitioning.iter().flat_map(|by| by.columns());
+            key.any(|name| table.column_named(&name).as_ref().is_some_and(is_dropped))
+        };
+        let names = Vec::from_iter(catalog.tables().filter(loses_key).map(|of| of.name.clone()));
+        if !names.is_empty() {
+            let part = Self::Table(TableOp::Drop { names, if_exists: true, cascade: true });
+            parts.extend(part.with_partitions(catalog));
+        }
+        for table in catalog.tables().filter(|of| of.partition_of.is_none() && !loses_key(of)) {
             let key = table.primary().columns.iter().filter_map(|part| table.column(part.column));
             for ColumnDef { name, .. } in key.filter(is_dropped) {
                 let name = name.clone();

@@ -10,6 +10,7 @@ use sqlparser::ast::{ObjectType, Statement};
 use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::constraints::exclusion_syntax;
+use crate::constraints::syntax::has_no_inherit;
 use crate::indexes::IndexOp;
 use crate::statement::{DdlOp, Parsed};
 use crate::tables::recording::Recording;
@@ -71,6 +72,7 @@ pub fn after_create_domain(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan
 /// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
 pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
     let is_unlogged = tokens.get(1).and_then(word).as_deref() == Some("unlogged");
+    let is_uninherited = has_no_inherit(tokens);
     let (mut tokens, parse) = (tokens.to_vec(), |tokens: &[TokenWithSpan]| parsed(tokens, whole));
     let excluding = exclusion_syntax::take(&mut tokens, whole, &parse)?;
     let mut tokens = ddl_spelling::known(&tokens, whole)?;
@@ -85,6 +87,11 @@ pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>>
         return Ok(Some(op));
     }
     let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
+    if let DdlOp::Table(TableOp::Create { name, partitioning: Some(_), .. }) = &op
+        && is_uninherited
+    {
+        return Err(tables::refusals::no_inherit(name));
+    }
     op.identity_options().into_iter().zip(identities).for_each(|(options, given)| *options = given);
     if let DdlOp::Table(TableOp::Create { likes: taken, exclusions, options, .. }) = &mut op {
         options.recordings.extend(is_unlogged.then_some(Recording::Unlogged(true)));

@@ -18,7 +18,9 @@ pub(super) fn parent_index<'a>(
 ) -> Option<(&'a TableDef, &'a IndexDef)> {
     let parent = about.parent(table)?;
     let is_like = |of: &TableDef, other: &IndexDef| {
-        other.constraint == index.constraint && is_copy_of((table, index), (of, other))
+        other.constraint == index.constraint
+            && !other.recorded.unattached.contains(&table.id)
+            && is_copy_of((table, index), (of, other))
     };
     let earlier = table.shown_indexes().take_while(|other| other.id != index.id);
     let rank = earlier.filter(|other| is_like(table, other)).count();
@@ -37,10 +39,15 @@ pub(super) fn key_collation(key: &Key) -> u32 {
     named.unwrap_or_else(|| collation_of(&key.column))
 }
 
-/// An index of a partitioned table is valid when each partition has its own.
+/// An index of a partitioned table is valid when each partition has attached a valid one.
 fn is_valid(about: &About<'_>, table: &TableDef, index: &IndexDef) -> bool {
     let has_copy = |partition: &std::sync::Arc<TableDef>| {
-        partition.indexes.iter().any(|copy| is_copy_of((partition, copy), (table, index)))
+        let is_valid_copy = |copy: &IndexDef| {
+            is_copy_of((partition, copy), (table, index))
+                && (partition.partitioning.is_none() || is_valid(about, partition, copy))
+        };
+        !index.recorded.unattached.contains(&partition.id)
+            && partition.indexes.iter().any(is_valid_copy)
     };
     !index.is_being_built() && !index.stale && about.catalog.partitions(table.id).all(has_copy)
 }

@@ -241,6 +241,7 @@ impl Planner {
             bodies::refuse_commands(op)?;
             let op = op.bind(&build)?;
             if settings.checks_bodies {
+                op.check_definition(&build)?;
                 bodies::check_body(&op, &build)?;
             }
             Ok(op)

@@ -300,10 +300,10 @@ async fn a_dump_creates_the_extensions_that_were_created_or_only_used() {
 /// What a dump writes as names, as operators of `citext`, or must leave out for PostgreSQL.
 const FRAGILE: &str = "CREATE SCHEMA added; CREATE EXTENSION citext SCHEMA added;
     SET search_path = public, added;
-    CREATE TABLE person (mail citext PRIMARY KEY, age int) WITH (fillfactor = 5);
+    CREATE TABLE person (mail citext PRIMARY KEY, age int) WITH (fillfactor = 50.5);
     INSERT INTO person VALUES ('Bob', 1), ('alice', 2);
     CREATE INDEX by_age ON person (age) WITH (bogus = 1) WHERE age > 0;
-    ALTER TABLE person CLUSTER ON by_age, REPLICA IDENTITY USING INDEX by_age,
+    ALTER TABLE person CLUSTER ON by_age,
         ALTER age SET (bogus = 1), ALTER age SET STORAGE external;
     CREATE UNLOGGED TABLE kind (id int PRIMARY KEY);
     CREATE FUNCTION one(int) RETURNS int RETURN 1;
@@ -342,4 +342,38 @@ async fn a_restored_dump_has_the_same_names_and_compares_alike() {
         assert_eq!(line, expected, "{url}");
         dumped = dump(&pg_dump, &url);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_internal_spelling_reaches_a_dump() {
+    const DEFINITIONS: &str = include_str!("spellings.sql");
+    let _permit = permit::busy().await;
+    let Some((pg_dump, psql)) = program("pg_dump").zip(program("psql")) else { return };
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let (older, newer) = DEFINITIONS.split_once("-- PostgreSQL 17").expect("two parts");
+    restore(&psql, demo.url(), older);
+    restore(&psql, &server.url(), &dump(&pg_dump, demo.url()));
+
+    restore(&psql, demo.url(), newer);
+    let dumped = dump(&pg_dump, demo.url());
+    let text = dumped.replace("OWNER TO quorate", "").replace("Owner: quorate", "");
+    // A star would mean that a view has not been resolved.
+    for name in [
+        "quorate",
+        "pg_symmetric",
+        "pg_is_json",
+        "pg_json",
+        "pg_standard",
+        "pg_set_",
+        "2147483",
+        ".*",
+    ] {
+        assert!(!text.contains(name), "{name} is in {dumped}");
+    }
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    client.batch_execute("CREATE DATABASE restored").await.expect("made");
+    let url = format!("{}/restored", demo.url().rsplit_once('/').expect("a database").0);
+    restore(&psql, &url, &dumped);
+    assert_same_dump(&dump(&pg_dump, &url), &dumped, "the restored dump");
 }

@@ -211,9 +211,15 @@ impl Executor {
         tag(done)
     }
 
-    /// `CREATE STATISTICS`, which only checks the right to create the object.
-    pub(super) fn create_statistics(&self, name: &QualifiedName) -> Result<Outcome, SqlError> {
-        check_creates(&self.txn.catalog(), self.privileges().role, name)?;
+    /// `CREATE STATISTICS`, which only checks its table and the right to create the object.
+    pub(super) fn create_statistics(
+        &self,
+        table: &QualifiedName,
+        name: Option<&QualifiedName>,
+    ) -> Result<Outcome, SqlError> {
+        let catalog = self.txn.catalog();
+        catalog.expect_table(table)?;
+        check_creates(&catalog, self.privileges().role, name.unwrap_or(table))?;
         let message = "statistics over several columns are not kept, skipping";
         let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
         Ok(self.noted("CREATE STATISTICS", &notice))

@@ -103,7 +103,7 @@ impl Executor {
             Kind::Cluster(command) => Box::pin(self.admin().cluster_command(command)).await,
             Kind::Channel(command) => self.channel(command),
             Kind::Noted(done, why) => Ok(self.noted(done, why)),
-            Kind::CreateStatistics(name, _) => self.create_statistics(name),
+            Kind::CreateStatistics(table, name) => self.create_statistics(table, name.as_ref()),
             Kind::LockTable(lock) => {
                 Box::pin(self.lock_tables(lock, &prepared.statement.text)).await
             }

@@ -1,9 +1,11 @@
 //! The keys of a partitioned table. Each partition enforces them with an index of its own, so it
 //! must get one when it is attached and keep it while it is a partition.
 
+use super::lookup::acts_alike;
 use crate::ids::{ColumnId, IndexId};
 use crate::indexes::IndexDef;
-use crate::tables::TableDef;
+use crate::tables::foreign_keys::same_columns;
+use crate::tables::{ForeignKeyDef, TableDef};
 
 /// The primary key, unique constraints and unique indexes of a table.
 pub fn keys(table: &TableDef) -> impl Iterator<Item = &IndexDef> {
@@ -47,8 +49,13 @@ pub fn copy_in<'t>(
     table: &'t TableDef,
     (parent, original): (&TableDef, &IndexDef),
 ) -> Option<&'t IndexDef> {
+    if original.recorded.unattached.contains(&table.id) {
+        return None;
+    }
+    let id = table.id;
     let like = |table: &TableDef, index: &IndexDef| {
         is_copy_of((table, index), (parent, original))
+            && !index.recorded.unattached.contains(&id)
             && (index.nulls_equal, index.deferred.is_some())
                 == (original.nulls_equal, original.deferred.is_some())
     };
@@ -72,4 +79,18 @@ pub fn enforces(
     shape(table, index) == shape(parent, key)
         && (index.nulls_equal || !key.nulls_equal)
         && (index.deferred.is_none() || key.deferred.is_some())
+}
+
+/// The foreign key that a partition has for one of an ancestor. An attached table may have brought
+/// it along under another name.
+pub fn foreign_key_in<'t>(
+    table: &'t TableDef,
+    (parent, original): (&TableDef, &ForeignKeyDef),
+) -> Option<&'t ForeignKeyDef> {
+    let columns = same_columns(parent, &original.columns, table);
+    let wanted = ForeignKeyDef { columns, ..original.clone() };
+    let alike = table.foreign_keys.iter().filter(|key| acts_alike(key, &wanted));
+    let mut unclaimed =
+        alike.clone().filter(|key| parent.foreign_keys.iter().all(|of| of.name != key.name));
+    alike.clone().find(|key| key.name == original.name).or_else(|| unclaimed.next())
 }

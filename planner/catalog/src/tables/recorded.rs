@@ -4,6 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::ObjectId;
+
 /// Storage parameters with their values, in the order in which they were set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Parameters(pub Vec<(String, String)>);
@@ -85,6 +87,9 @@ pub struct RecordedIndex {
     /// The keys that are written a second time, in their order. The index stores each once.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repeated_keys: Vec<RepeatedKey>,
+    /// After `ON ONLY`: the partitions for which `ALTER INDEX … ATTACH PARTITION` is still to come.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unattached: Vec<ObjectId>,
 }
 
 /// A key of an index that has the column or expression of an earlier one.

@@ -7,9 +7,10 @@ use quorate_catalog::tables::Action;
 use quorate_syntax::ddl_spelling::{INCLUDED, SET_ON_DELETE};
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
+use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::ast::{self, Ident, IndexColumn};
-use sqlparser::tokenizer::TokenWithSpan;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::foreign_keys::NewForeignKey;
 use super::use_index::UseIndex;
@@ -28,6 +29,15 @@ pub(crate) fn read_deferral(r: &mut Reader<'_>) -> SqlResult<Option<bool>> {
         return Err(SqlError::syntax("constraint declared INITIALLY DEFERRED must be DEFERRABLE"));
     }
     Ok((may || r.take("deferrable") || deferred).then_some(deferred))
+}
+
+/// Whether a condition is followed by `NO INHERIT`, which the parser is not shown.
+pub(crate) fn has_no_inherit(tokens: &[TokenWithSpan]) -> bool {
+    tokens.windows(3).any(|three| {
+        (three[0].token == Token::RParen || is_word(three.first(), "valid"))
+            && is_word(three.get(1), "no")
+            && is_word(three.get(2), "inherit")
+    })
 }
 
 fn check_enforced(enforced: Option<bool>) -> SqlResult<()> {

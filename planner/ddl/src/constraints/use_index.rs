@@ -1,7 +1,7 @@
 //! `ALTER TABLE … ADD CONSTRAINT … USING INDEX`: an index becomes a constraint.
 
 use quorate_catalog::names::generated::taken;
-use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_catalog::{CatalogSnapshot, IndexColumn, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::messages::short_name;
@@ -48,6 +48,20 @@ impl UseIndex {
         let computed = |id| table.computed.iter().any(|part| part.id == id);
         if index.columns.iter().any(|part| computed(part.column)) {
             return unfit(format!("index \"{}\" contains expressions", self.index));
+        }
+        let is_special = |part: &IndexColumn| {
+            let own = table.column(part.column).and_then(|of| of.recorded.collation.as_ref());
+            part.descending
+                || part.nulls_first == Some(true)
+                || part.class.as_ref().is_some_and(|class| class.contains("_pattern_ops"))
+                || part.collation.as_ref().is_some_and(|collation| Some(collation) != own)
+        };
+        if let Some(place) = index.columns.iter().position(is_special) {
+            return unfit(format!(
+                "index \"{}\" column number {} does not have default sorting behavior",
+                self.index,
+                place + 1
+            ));
         }
         if index.is_being_built() {
             return not_ready("is not valid");

@@ -14,6 +14,9 @@ impl IndexOp {
         let Self::Create(new) = self else { return Ok(()) };
         // A missing table is reported when the statement is applied.
         let Some(table) = build.catalog.table(&new.table) else { return Ok(()) };
+        if new.only && !new.rebuilds {
+            new.unattached = build.catalog.partitions(table.id).map(|one| one.id).collect();
+        }
         settle_index(new, table, build)?;
         new.check_classes(build.catalog, table)
     }

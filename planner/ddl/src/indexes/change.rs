@@ -159,6 +159,7 @@ impl NewIndex {
     pub(crate) fn empty(&self, id: IndexId, name: QualifiedName) -> IndexDef {
         let mut index = IndexDef::of(id, name, Vec::new());
         index.recorded.parameters = self.parameters.clone();
+        index.recorded.unattached = self.unattached.clone();
         index
     }
 
@@ -300,6 +301,15 @@ pub(crate) fn add_constraint(
                     SqlState::DUPLICATE_TABLE,
                     format!("relation \"{name}\" already exists"),
                 ));
+            }
+            let local = name.local();
+            if table.checks.iter().any(|check| check.name == local)
+                || table.foreign_keys.iter().any(|key| key.name == local)
+            {
+                let of = table.name.local();
+                let message =
+                    format!("constraint \"{local}\" for relation \"{of}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
             name
         }

@@ -12,7 +12,7 @@ pub(crate) mod syntax;
 use quorate_catalog::expressions::with_columns_renamed;
 use quorate_catalog::indexes::Method;
 use quorate_catalog::tables::recorded::Parameters;
-use quorate_catalog::{CatalogSnapshot, TableDef, collations};
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef, collations};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, Simple};
@@ -130,6 +130,8 @@ pub struct NewIndex {
     pub online: bool,
     /// `ON ONLY`: do not index the partitions.
     pub only: bool,
+    /// The partitions that a client's `ON ONLY` leaves out, found when the statement is planned.
+    pub unattached: Vec<ObjectId>,
 }
 
 impl NewIndex {

@@ -3,6 +3,8 @@
 pub mod attach;
 pub(crate) mod bind;
 pub(crate) mod change;
+pub(crate) mod indexes;
+pub(crate) mod inherited;
 mod parents;
 mod print;
 pub(crate) mod syntax;

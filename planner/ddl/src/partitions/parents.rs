@@ -78,6 +78,11 @@ fn refusal(
         }
         Alteration::AddCheck(..) => String::from(NOT_ADDED),
         Alteration::SetNullable(name, false) if is_nullable_below(name) => String::from(NOT_ADDED),
+        Alteration::AddPrimaryKey(key)
+            if key.columns.iter().any(|name| is_nullable_below(name)) =>
+        {
+            String::from(NOT_ADDED)
+        }
         Alteration::SetNullable(name, true) if is_column(name) => {
             format!("cannot remove constraint {ALONE}")
         }

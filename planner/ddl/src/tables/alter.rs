@@ -239,7 +239,7 @@ impl Alteration {
                 alike.options.ty = Some(column.ty);
                 set_identity(catalog, table, name, &alike, change)
             }
-            Self::DropExpression(name) => {
+            Self::DropExpression(name, _) => {
                 let at = expect_column(table, name)?;
                 table.columns[at].generated = None;
                 Ok(())
@@ -280,6 +280,7 @@ impl Alteration {
             }
             Self::AddForeignKey(key, not_valid) => add_foreign_key(catalog, table, key, *not_valid),
             Self::Validate(name) => validate(table, name),
+            Self::Invalidate(name) => invalidate(table, name),
             Self::Revalidate(name) => foreign_keys::revalidate(table, name),
             Self::Refit => reshaping::refit(catalog, table),
             Self::AddUnique(key) => {
@@ -360,6 +361,14 @@ fn validate(table: &mut TableDef, name: &str) -> SqlResult<()> {
     let key = table.foreign_keys.iter().find(|key| key.name == name).map(|key| key.valid);
     let valid = check.or(key).ok_or_else(|| no_constraint(table, name))?;
     table.valid_then.extend((!valid).then(|| name.to_owned()));
+    Ok(())
+}
+
+fn invalidate(table: &mut TableDef, name: &str) -> SqlResult<()> {
+    let missing = no_constraint(table, name);
+    let check = table.checks.iter_mut().find(|check| check.name == name);
+    let key = table.foreign_keys.iter_mut().find(|key| key.name == name);
+    *check.map(|check| &mut check.valid).or(key.map(|key| &mut key.valid)).ok_or(missing)? = false;
     Ok(())
 }
 

@@ -9,8 +9,8 @@ use quorate_types::names::QualifiedName;
 
 use super::{Alteration, alter};
 use crate::messages::{exists, missing, short_name};
-use crate::sequences;
 use crate::subjects::Subject;
+use crate::{partitions, sequences};
 
 /// Alters a relation of any kind.
 pub(crate) fn alter(
@@ -38,6 +38,9 @@ pub(crate) fn alter(
     }
     alterations.iter().try_for_each(|alteration| match alteration {
         Alteration::Only | Alteration::Nothing | Alteration::Then(_) => Ok(()),
+        Alteration::AttachIndex(index) => {
+            partitions::indexes::attach(catalog, (name, index), change)
+        }
         Alteration::Rename(to) => rename(catalog, name, name.with_local(&short_name(to)), change),
         Alteration::SetSchema(schema) if subject.index(catalog).is_none() => {
             match names::moved_name(catalog, name, schema)? {
@@ -155,6 +158,7 @@ impl Alteration {
                 | Self::RenameColumn(..)
                 | Self::SetSchema(_)
                 | Self::SetViewOptions(_)
+                | Self::AttachIndex(_)
                 | Self::Nothing
                 | Self::Then(_)
         )

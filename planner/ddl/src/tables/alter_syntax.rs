@@ -19,7 +19,8 @@ use super::syntax::{Keys, default_of, new_column};
 use super::{Alteration, NewSequence, options};
 use crate::constraints::exclusion_syntax;
 use crate::constraints::syntax::{
-    Parse, foreign_key, new_check, primary_key, read_deferral, unique_key, use_index,
+    Parse, foreign_key, has_no_inherit, new_check, primary_key, read_deferral, unique_key,
+    use_index,
 };
 use crate::partitions::syntax::of_partition;
 use crate::policies::PolicyOp;
@@ -242,6 +243,9 @@ fn parsed(
             if let [Alteration::SetType(_, ty, _)] = &mut alterations[..] {
                 ty.collate(collation);
             }
+            let checks = alterations.iter().any(|one| matches!(one, Alteration::AddCheck(..)));
+            alterations
+                .extend((checks && has_no_inherit(&action)).then_some(Alteration::NoInherit));
             Ok(alterations)
         }
         _ => Err(r.error()),
@@ -283,9 +287,10 @@ fn action(
     } else if let Some((_, named)) = WITHOUT_EFFECT.iter().find(|(words, _)| r.take_all(words)) {
         named.then(|| r.name()).transpose()?;
         Alteration::Nothing
+    } else if r.take_all(&["invalidate", "constraint"]) {
+        Alteration::Invalidate(r.name()?)
     } else if kind == ["index"] && r.take_all(&["attach", "partition"]) {
-        // The partition's index is attached already.
-        r.object().map(|_| Alteration::Nothing)?
+        Alteration::AttachIndex(r.object()?)
     } else if let Some(action) = triggers::syntax::enabling(r)? {
         then(DdlOp::Trigger(TriggerOp { table: name.to_owned(), if_exists, action }))
     } else if let Some(action) = policies::syntax::enabling(r) {
@@ -307,8 +312,7 @@ fn record((name, if_exists): (&QualifiedName, bool), recordings: Vec<Recording>)
 fn of_column(r: &mut Reader<'_>, table: (&QualifiedName, bool)) -> SqlResult<Option<Alteration>> {
     let column = r.name()?;
     Ok(Some(if r.take_all(&["drop", "expression"]) {
-        r.take_all(&["if", "exists"]);
-        Alteration::DropExpression(column)
+        Alteration::DropExpression(column, r.take_all(&["if", "exists"]))
     } else if r.take_all(&["drop", "identity"]) {
         Alteration::DropIdentity(column, r.take_all(&["if", "exists"]))
     } else if let Some(recording) = Recording::read_for(&column, r)? {

@@ -219,7 +219,10 @@ fn written_table(change: &CatalogChange, id: ObjectId) -> SqlResult<Option<Table
 }
 
 /// The table that a `CREATE TABLE` or `ALTER TABLE` would give.
-fn resulting_table(op: &DdlOp, catalog: &CatalogSnapshot) -> SqlResult<Option<TableDef>> {
+pub(super) fn resulting_table(
+    op: &DdlOp,
+    catalog: &CatalogSnapshot,
+) -> SqlResult<Option<TableDef>> {
     let (DdlOp::Table(TableOp::Create { name, .. })
     | DdlOp::Table(TableOp::Alter { table: name, .. })) = op
     else {

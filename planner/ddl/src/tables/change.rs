@@ -142,7 +142,7 @@ pub(crate) fn create_table(
         ));
     } else {
         let declared = (columns.as_slice(), primary_key.as_ref(), uniques.as_slice());
-        let (columns, primary_key, uniques) = like::parts(catalog, likes, declared)?;
+        let (columns, primary_key, uniques) = like::parts(catalog, &name, likes, declared)?;
         let keys = (primary_key.as_ref(), uniques.as_slice());
         let mut table = new_table(catalog, &name, &columns, keys, ObjectId(ids()))?;
         for like in likes {

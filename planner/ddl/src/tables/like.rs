@@ -11,6 +11,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::refusals::second_primary_key;
 use super::{NewColumn, NewSequence};
 use crate::constraints::NewKey;
 use crate::sequences::SequenceOptions;
@@ -68,6 +69,7 @@ type Parts = (Vec<NewColumn>, Option<NewKey>, Vec<NewKey>);
 /// What a new table is made of.
 pub(super) fn parts(
     catalog: &CatalogSnapshot,
+    name: &QualifiedName,
     likes: &[Like],
     (columns, primary, uniques): (&[NewColumn], Option<&NewKey>, &[NewKey]),
 ) -> SqlResult<Parts> {
@@ -116,7 +118,8 @@ pub(super) fn parts(
             };
             match source.is_primary_key(index) {
                 true if primary.is_none() => primary = Some(key),
-                _ => uniques.push(key),
+                true => return Err(second_primary_key(name)),
+                false => uniques.push(key),
             }
         }
     }

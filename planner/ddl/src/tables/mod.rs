@@ -7,12 +7,14 @@ pub mod bind;
 pub mod buckets;
 pub mod change;
 pub mod copying;
+pub(crate) mod definitions;
 pub(crate) mod like;
 mod names;
 pub mod options;
 pub(crate) mod parameters;
 pub(crate) mod places;
 pub mod recording;
+pub(crate) mod refusals;
 mod rights;
 pub mod sharding;
 pub(crate) mod stored_key;
@@ -106,20 +108,26 @@ pub enum Alteration {
     SetNullable(String, bool),
     /// `ALTER COLUMN … TYPE`, and what follows `USING`.
     SetType(String, NewType, Option<String>),
-    /// `ALTER COLUMN … DROP EXPRESSION`
-    DropExpression(String),
+    /// `ALTER COLUMN … DROP EXPRESSION`; `true`: `IF EXISTS`.
+    DropExpression(String, bool),
     /// `ADD CONSTRAINT … CHECK`; `true`: `NOT VALID`.
     AddCheck(NewCheck, bool),
     /// `ADD CONSTRAINT … FOREIGN KEY`; `true`: `NOT VALID`.
     AddForeignKey(NewForeignKey, bool),
     /// `VALIDATE CONSTRAINT`
     Validate(String),
+    /// `INVALIDATE CONSTRAINT`: the constraint becomes `NOT VALID`.
+    Invalidate(String),
     /// `ALTER TABLE ONLY`: its partitions stay as they are.
     Only,
     /// `ATTACH PARTITION`, applied to the partition: the parent table and the bound.
     Attach(QualifiedName, NewBound),
     /// `DETACH PARTITION`, applied to the partition: the parent table.
     Detach(QualifiedName),
+    /// `ALTER INDEX … ATTACH PARTITION`: the index of the partition.
+    AttachIndex(QualifiedName),
+    /// A `CHECK` of the statement is `NO INHERIT`, which only a partitioned table minds.
+    NoInherit,
     /// Validates the partition's rows against its bound, which has changed.
     LookAtBound,
     /// Checks the rows against a foreign key again, because its parent has lost a partition.

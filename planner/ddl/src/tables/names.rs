@@ -20,6 +20,7 @@ impl Alteration {
             Self::SetDefault(_, default) => default.iter_mut().map(Name::Default).collect(),
             Self::SetType(_, ty, _) => vec![Name::Type(ty)],
             Self::AddForeignKey(key, _) => vec![Name::required(&mut key.parent)],
+            Self::AttachIndex(name) => vec![Name::required(name)],
             Self::Attach(name, _) | Self::Detach(name) => vec![Name::Existing { name, if_exists }],
             Self::AddIdentity(_, sequence) | Self::SetIdentity(_, sequence) => {
                 sequence.options.names()

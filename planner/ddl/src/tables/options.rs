@@ -4,6 +4,7 @@
 
 use quorate_catalog::TableDef;
 use quorate_catalog::names::reader::Reader;
+use quorate_catalog::names::syntax::folded;
 use quorate_catalog::tables::options::{CONSTRAINTS, GC_WINDOW, REPLICAS, invalid};
 use quorate_syntax::print::ToSql;
 use quorate_types::PgType;
@@ -13,24 +14,22 @@ use quorate_types::text::from_text;
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
+use super::parameters::{check_for_table, unrecognized};
 use super::places::{PlaceOptions, locality};
 use super::recording::Recording;
 use super::sharding::ShardOptions;
 
 pub(super) fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOptions> {
-    let mut options = TableOptions::default();
     let given = match with {
-        ast::CreateTableOptions::None => return Ok(options),
+        ast::CreateTableOptions::None => return Ok(TableOptions::default()),
         ast::CreateTableOptions::With(given) => given,
         other => return Err(SqlError::unsupported(other)),
     };
-    for option in given {
-        let ast::SqlOption::KeyValue { key, value } = option else {
-            return Err(SqlError::unsupported(option));
-        };
-        options.take(&key.value, Some(&parameter_value(value)))?;
-    }
-    Ok(options)
+    let parameter = |option: &ast::SqlOption| match option {
+        ast::SqlOption::KeyValue { key, value } => Ok((folded(key), Some(parameter_value(value)))),
+        other => Err(SqlError::unsupported(other)),
+    };
+    of_table(&given.iter().map(parameter).collect::<SqlResult<_>>()?)
 }
 
 /// The value of a storage parameter as a text.
@@ -162,15 +161,18 @@ pub(super) fn replace_once<T>(slot: &mut Option<T>, name: &str, value: T) -> Sql
     }
 }
 
+fn is_without_effect(name: &str) -> bool {
+    WITHOUT_EFFECT.contains(&name)
+        || WITHOUT_EFFECT_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
 fn check_without_effect(name: &str, value: Option<&str>) -> SqlResult<()> {
     if name == "oids" && matches!(value, Some("false" | "off" | "no" | "0") | None) {
         return Ok(());
     }
-    let known = WITHOUT_EFFECT.contains(&name)
-        || WITHOUT_EFFECT_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-    match known {
+    match is_without_effect(name) {
         true => Ok(()),
-        false => Err(invalid(format!("unrecognized parameter \"{name}\""))),
+        false => Err(unrecognized(name)),
     }
 }
 
@@ -248,6 +250,15 @@ pub(crate) fn of_table(given: &Parameters) -> SqlResult<TableOptions> {
     for (name, value) in given {
         options.take(name, value.as_deref())?;
     }
+    for (place, (name, value)) in given.iter().enumerate() {
+        let Some(value) = value.as_ref().filter(|_| is_without_effect(&name.to_lowercase())) else {
+            continue;
+        };
+        check_for_table(name, value)?;
+        if given[..place].iter().any(|(earlier, _)| earlier == name) {
+            return Err(invalid(format!("parameter \"{name}\" specified more than once")));
+        }
+    }
     Ok(options)
 }
 
@@ -260,7 +271,7 @@ fn value(r: &mut Reader<'_>) -> SqlResult<String> {
     let sign = if r.take_token(&Token::Minus) { "-" } else { "" };
     match r.advance().map(|t| &t.token) {
         Some(Token::Number(n, _)) => Ok(format!("{sign}{n}")),
-        Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Ok(s.clone()),
+        Some(Token::SingleQuotedString(s)) => Ok(s.clone()),
         Some(Token::Word(w)) if w.quote_style.is_some() => Ok(w.value.clone()),
         Some(Token::Word(w)) => Ok(w.value.to_lowercase()),
         _ => Err(error),

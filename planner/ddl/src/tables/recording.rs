@@ -10,7 +10,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::alter::expect_column;
 use super::options;
-use super::parameters::{fits_column, fits_table};
+use super::parameters::{fits_column, fits_table, unrecognized};
 use crate::sequences;
 
 /// The greatest statistics target.
@@ -150,8 +150,9 @@ impl Recording {
     /// Records the action for a table.
     pub(super) fn apply(&self, table: &mut TableDef) -> SqlResult<()> {
         match self {
-            // PostgreSQL has none for a partitioned table, and would refuse them in a dump.
-            Self::Parameter(..) if table.partitioning.is_some() => {}
+            Self::Parameter(name, Some(_)) if table.partitioning.is_some() => {
+                return Err(unrecognized(name));
+            }
             Self::Parameter(name, Some(value)) if !fits_table(name, value) => {}
             Self::Cluster(Some(name))
                 if table.index_named(name).is_some_and(|index| {

@@ -16,6 +16,7 @@ use sqlparser::ast::{self, ColumnOption, DataType, GeneratedAs, TableConstraint}
 
 use super::like::{Including, Like};
 use super::options::{OnCommit, TableOptions, table_options};
+use super::refusals::second_primary_key;
 use super::{NewColumn, NewSequence, TableOp};
 use crate::constraints::foreign_keys::NewForeignKey;
 use crate::constraints::syntax::{foreign_key, new_check, primary_key, unique_key};
@@ -166,10 +167,7 @@ impl Keys {
 
     fn primary(&mut self, key: NewKey) -> SqlResult<()> {
         if self.primary.is_some() {
-            return Err(SqlError::new(
-                SqlState::INVALID_TABLE_DEFINITION,
-                format!("multiple primary keys for table \"{}\" are not allowed", self.table),
-            ));
+            return Err(second_primary_key(&self.table));
         }
         self.primary = Some(key);
         Ok(())

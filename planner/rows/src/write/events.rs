@@ -176,6 +176,8 @@ pub struct Events {
     referenced: HashSet<(usize, Bytes)>,
     /// The old and the new rows for transition tables, by table and event.
     pub(super) changed: Vec<(Changed, [RowBuffer; 2])>,
+    /// The number of rows that `ON_ERROR ignore` has left out because of a domain.
+    pub skipped_rows: usize,
 }
 
 /// A table, and the way in which rows of it have changed.
@@ -189,6 +191,8 @@ fn is_unchanged(pair: (&Datum<'static>, &Datum<'static>)) -> bool {
     match pair {
         (Datum::Float4(a), Datum::Float4(b)) if a.is_nan() => b.is_nan(),
         (Datum::Float8(a), Datum::Float8(b)) if a.is_nan() => b.is_nan(),
+        (Datum::Float4(a), Datum::Float4(b)) => a.to_bits() == b.to_bits(),
+        (Datum::Float8(a), Datum::Float8(b)) => a.to_bits() == b.to_bits(),
         (a, b) => a == b,
     }
 }
@@ -222,6 +226,7 @@ impl Events {
             self.push(event)?;
         }
         self.changed.extend(more.changed);
+        self.skipped_rows += more.skipped_rows;
         Ok(())
     }
 
