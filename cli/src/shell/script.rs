@@ -70,6 +70,11 @@ pub async fn run_lines(
             place.line = number;
         }
         success = match std::str::from_utf8(&line) {
+            Ok(text) if text.contains('\0') => {
+                session.complain("this line has a zero byte, which no statement can have\n")?;
+                splitter.take();
+                Success::No
+            }
             Ok(text) => {
                 let text = text.strip_suffix('\n').unwrap_or(text);
                 let success = run_line(session, &mut splitter, text).await?;

@@ -139,7 +139,7 @@ pub struct Executor {
     temporary: Temporary,
     sequences: Arc<SessionSequences>,
     advisory: Arc<Advisory>,
-    /// The values of `ctid` that the transaction has sent as numbers.
+    /// The values of `ctid` that the session has sent as numbers.
     pub(crate) row_numbers: Arc<RowNumbers>,
     /// Tables that ended blocks are still releasing.
     releases: Arc<Releases>,

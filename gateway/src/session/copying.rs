@@ -43,8 +43,7 @@ impl Session {
         let mut line = Vec::new();
         let mut count = 0;
         let text_format = self.executor.text_format(&rows.columns);
-        let in_text = self.executor.settings.cached().ctid_output;
-        let row_ids = SentRowIds::of(&rows.columns, in_text, |_| binary);
+        let row_ids = SentRowIds::of(&rows.columns, &self.executor, |_| binary);
         writer.begin(&mut line);
         loop {
             // Clients expect the binary header in the message of the first row.

@@ -70,8 +70,7 @@ impl Session {
     ) -> Result<Stop, SqlError> {
         let text_format = self.executor.text_format(&rows.columns);
         let is_binary = |place: usize| formats.get(place) == Some(&Format::Binary);
-        let in_text = self.executor.settings.cached().ctid_output;
-        let row_ids = SentRowIds::of(&rows.columns, in_text, is_binary);
+        let row_ids = SentRowIds::of(&rows.columns, &self.executor, is_binary);
         while *sent < limit {
             let signals = (&*self.executor.client.interrupts, &*self.cancelled);
             if !interruptible(pin!(rows.next()), signals, out).await? {

@@ -40,9 +40,7 @@ pub(crate) fn command(verb: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind
             if r.take_token(&Token::Comma) {
                 let error = r.error();
                 payload = match r.advance().map(|token| &token.token) {
-                    Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
-                        text.clone()
-                    }
+                    Some(Token::SingleQuotedString(text)) => text.clone(),
                     _ => return Err(error),
                 };
             }

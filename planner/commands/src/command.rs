@@ -86,6 +86,10 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         "with" => {
             return Ok(views::syntax::select_into(tokens, text)?.map(StatementKind::Ddl));
         }
+        "update" => match crate::invalidation::block(&mut r) {
+            Some(block) => StatementKind::Do(block.into(), "DO"),
+            None => return Ok(None),
+        },
         "do" => StatementKind::Do(routines::syntax::block(&mut r)?.into(), "DO"),
         "copy" => StatementKind::Copy(copying::copy(&mut r)?.into()),
         "backup" => StatementKind::Backup(backups::backup(&mut r)?),

@@ -92,7 +92,7 @@ fn names(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
 fn value(r: &mut Reader<'_>) -> SqlResult<Given> {
     let error = r.error();
     Ok(Given::Text(match r.advance().map(|token| &token.token) {
-        Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => text.clone(),
+        Some(Token::SingleQuotedString(text)) => text.clone(),
         Some(Token::Number(digits, _)) => digits.clone(),
         Some(Token::Word(word)) => word.value.clone(),
         _ => return Err(error),

@@ -12,6 +12,7 @@ mod command;
 pub mod copy;
 mod copying;
 mod cursors;
+mod invalidation;
 mod kind;
 mod large_objects;
 mod maintenance;

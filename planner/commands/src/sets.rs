@@ -135,9 +135,7 @@ fn values(r: &mut Reader<'_>) -> SqlResult<SetValue> {
         };
         let value = match (r.advance().map(|t| &t.token), sign) {
             (Some(Token::Number(n, _)), sign) => format!("{}{n}", sign.unwrap_or("")),
-            (Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)), None) => {
-                s.clone()
-            }
+            (Some(Token::SingleQuotedString(s)), None) => s.clone(),
             (Some(Token::Word(w)), None) => match w.quote_style {
                 Some(_) => w.value.clone(),
                 None => w.value.to_lowercase(),

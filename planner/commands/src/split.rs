@@ -76,11 +76,7 @@ pub(crate) fn row(r: &mut Reader<'_>) -> SqlResult<Vec<Option<String>>> {
             let error = r.error();
             values.push(Some(match r.advance().map(|t| &t.token) {
                 Some(Token::Number(n, _)) => format!("{sign}{n}"),
-                Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s))
-                    if sign.is_empty() =>
-                {
-                    s.clone()
-                }
+                Some(Token::SingleQuotedString(s)) if sign.is_empty() => s.clone(),
                 Some(Token::Word(w)) if w.value.eq_ignore_ascii_case("true") => "true".into(),
                 Some(Token::Word(w)) if w.value.eq_ignore_ascii_case("false") => "false".into(),
                 _ => return Err(error),

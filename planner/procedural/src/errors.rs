@@ -152,7 +152,9 @@ impl Activation {
                         .await?;
                     continue;
                 }
-                (_, None) => Some(self.context_of(&self.compiled.program.code[self.at - 1])),
+                ("pg_context", _) | (_, None) => {
+                    Some(self.context_of(&self.compiled.program.code[self.at - 1]))
+                }
                 ("returned_sqlstate", Some(error)) => Some(error.sqlstate.code().to_owned()),
                 ("message_text", Some(error)) => Some(error.message.clone()),
                 ("pg_exception_detail", Some(error)) => error.detail.clone(),

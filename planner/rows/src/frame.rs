@@ -51,6 +51,8 @@ pub struct Frame {
     pub(crate) shared: Vec<Shared>,
     /// The rows that the caller has supplied.
     pub(crate) input: RowBuffer,
+    /// The place among them of the row that is being processed.
+    pub(crate) input_row: Option<usize>,
     /// The ids for those rows, if the caller has reserved some.
     pub(crate) row_ids: Option<RowIds>,
     /// What was read ahead for the next execution of some scans, and for which keys.

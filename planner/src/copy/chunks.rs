@@ -84,7 +84,7 @@ impl Chunks {
                 Ok(false) => return None,
                 Err(error) => {
                     let line = match std::mem::replace(&mut self.source, Source::Broken) {
-                        Source::Text(records) => records.line(),
+                        Source::Text(records) => records.next_line(),
                         Source::Binary(_, count) => count + 1,
                         Source::Broken => 0,
                     };

@@ -54,6 +54,8 @@ pub struct CopyIn {
     table: Arc<TableDef>,
     insert: Arc<Executable>,
     columns: Vec<(String, PgType)>,
+    /// The types of those columns with their modifiers.
+    declared: Vec<PgType>,
     options: CopyOptions,
     names: Option<ObjectNames>,
     /// The privileges to execute the functions of the table's expressions and of the condition.
@@ -79,7 +81,12 @@ impl Planner {
         let table = catalog.expect_table(name)?;
         let plan = || {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
-            let (bound, columns) = binder.copy_from(table, columns, copy.condition.as_deref())?;
+            let (mut bound, columns) =
+                binder.copy_from(table, columns, copy.condition.as_deref())?;
+            // A trigger has run for a row before its domains are checked.
+            if let Body::Modify(modify) = &mut bound.body {
+                modify.skips_domain_failures = copy.options.skips_errors && !bound.calls.may_write;
+            }
             let calls = Vec::from_iter(bound.needs.iter().filter(|need| need.is_call()).cloned());
             let is_volatile =
                 !matches!(&bound.body, Body::Modify(modify) if !modify.source.is_volatile());
@@ -89,10 +96,20 @@ impl Planner {
         let (insert, columns, calls, is_volatile) = style::with(settings.style, || guarded(plan))??;
         let names = (columns.iter().any(|column| Named::is_within(column.ty)))
             .then(|| ObjectNames { catalog: Arc::clone(catalog), path: settings.path.clone() });
+        let declared = columns.iter().map(|column| column.ty).collect();
         let columns =
             columns.into_iter().map(|column| (column.name, column.ty.without_modifier())).collect();
         let options = copy.options.clone();
-        Ok(CopyIn { table: Arc::clone(table), insert, columns, options, names, calls, is_volatile })
+        Ok(CopyIn {
+            table: Arc::clone(table),
+            insert,
+            columns,
+            declared,
+            options,
+            names,
+            calls,
+            is_volatile,
+        })
     }
 }
 
@@ -145,6 +162,7 @@ impl CopyIn {
         RowMaker {
             table,
             columns: self.columns.clone(),
+            declared: self.declared.clone(),
             options: self.options.clone(),
             style,
             names,

@@ -70,6 +70,11 @@ impl Records {
         self.line
     }
 
+    /// The line that the next record begins in.
+    pub fn next_line(&self) -> u64 {
+        self.lines + 1
+    }
+
     /// Takes more bytes; `last`: there are no more.
     ///
     /// # Errors

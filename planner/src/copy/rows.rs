@@ -2,6 +2,7 @@
 
 use quorate_commands::copy::options::CopyOptions;
 use quorate_rows::RowBuffer;
+use quorate_rows::eval::cast;
 use quorate_types::cell::parse_value;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -19,6 +20,8 @@ const SHOWN_MAX: usize = 100;
 pub struct RowMaker {
     pub(super) table: String,
     pub(super) columns: Vec<(String, PgType)>,
+    /// The types of those columns with their modifiers.
+    pub(super) declared: Vec<PgType>,
     pub(super) options: CopyOptions,
     /// The values are read as the session reads them.
     pub(super) style: FormatSettings,
@@ -29,9 +32,8 @@ pub struct RowMaker {
 /// What has become of the lines of a chunk.
 #[derive(Debug, Default)]
 pub struct Lines {
-    /// The first and the last one that has given a row.
-    first: u64,
-    last: u64,
+    /// The line of each row.
+    numbers: Vec<u64>,
     /// The number of rows.
     pub rows: usize,
     /// The number of rows that were left out because of an error.
@@ -53,8 +55,8 @@ impl RowMaker {
                 Err(_) if self.options.skips_errors => lines.skipped += 1,
                 Err(error) => return Err(error),
                 Ok(()) => {
-                    lines.first = if rows.is_empty() { line } else { lines.first };
-                    (lines.last, lines.rows) = (line, lines.rows + 1);
+                    lines.numbers.push(line);
+                    lines.rows += 1;
                     rows.push(values.drain(..));
                 }
             }
@@ -88,9 +90,34 @@ impl RowMaker {
         chunk.binary.iter().try_for_each(|(record, line)| add(&Fields::Binary(record), *line))
     }
 
-    /// Describes the lines that some rows came from.
-    pub fn of_lines(&self, Lines { first, last, .. }: &Lines) -> String {
-        format!("COPY {}, lines {first} to {last}", self.table)
+    /// Names the line of the row at fault in an error, or else the lines of all rows.
+    pub fn located(&self, error: SqlError, lines: &Lines) -> SqlError {
+        let at_fault = error.input_row.and_then(|row| lines.numbers.get(row..=row));
+        match at_fault.unwrap_or(&lines.numbers) {
+            [] => error,
+            [line] => error.in_context(self.context(*line, None)),
+            [first, .., last] => {
+                error.in_context(format!("COPY {}, lines {first} to {last}", self.table))
+            }
+        }
+    }
+
+    /// Refuses a value that does not fit the modifier of its column. The insert would do the same,
+    /// but could neither name the column nor skip the row.
+    fn check_fits(&self, place: usize, value: &Datum<'_>, text: Option<&str>) -> SqlResult<()> {
+        let (from, to) = (self.columns[place].1, self.declared[place]);
+        let surely_fits = match (to, text) {
+            (PgType::Varchar(Some(most)) | PgType::Char(Some(most)), _) => {
+                value.length() <= most as usize
+            }
+            (PgType::Numeric(Some((precision, scale))), Some(text)) => {
+                let whole = text.split('.').next().unwrap_or(text);
+                (whole.len() as i64) < i64::from(precision) - i64::from(scale)
+                    && !text.contains(char::is_alphabetic)
+            }
+            _ => from == to,
+        };
+        if surely_fits || value.is_null() { Ok(()) } else { cast(value, from, to, false).map(drop) }
     }
 
     fn context(&self, line: u64, column: Option<(&str, Option<&str>)>) -> String {
@@ -174,6 +201,7 @@ impl RowMaker {
                 (Some(bytes), None) => parse_value(bytes, *ty, format),
                 (None, None) => Ok(Datum::Null),
             };
+            let parsed = parsed.and_then(|value| self.check_fits(i, &value, shown).map(|()| value));
             parsed.map_err(|mut error| {
                 if ty.is_number() && shown.is_some_and(is_local_number) {
                     error = error

@@ -2,8 +2,8 @@
 //! parse them.
 //!
 //! A row's key does not fit into the 48 bits of that form. So the session numbers the values that
-//! it sends, and finds a value again when its number comes back. A number holds until the
-//! transaction ends, and never stands for another row afterwards.
+//! it sends, and finds a value again when its number comes back. A number holds at least until
+//! the transaction ends, and never stands for another row afterwards.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,8 +20,10 @@ use super::SessionValues;
 const OFFSETS: u64 = 2048;
 /// The memory for one number, without its value.
 const ENTRY_BYTES: usize = 96;
+/// Numbers outlast their transaction while they take no more memory than this.
+const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// The values that the open transaction has sent as numbers.
+/// The values that a session has sent as numbers.
 #[derive(Default)]
 pub struct RowNumbers(Mutex<Sent>);
 
@@ -31,6 +33,8 @@ struct Sent {
     first: u64,
     values: Vec<Arc<[u8]>>,
     numbers: HashMap<Arc<[u8]>, u64>,
+    /// Whether the client has looked for a row at `(0,0)`, as psqlODBC does before it parses one.
+    are_expected: bool,
     bytes: usize,
     charge: Option<Charge>,
 }
@@ -78,23 +82,35 @@ impl RowNumbers {
     /// The value that a page and an offset stand for. Any other value stands for itself.
     ///
     /// # Errors
-    /// `22023` for a page and an offset that the transaction has not sent.
+    /// `22023` for a page and an offset that the session has not sent, or has forgotten.
     pub fn value_of(&self, value: &[u8]) -> SqlResult<Datum<'static>> {
         let id @ RowId::Place(page, offset) = RowId::of(value) else {
             return Ok(value.to_vec().into());
         };
-        self.0.lock().at(page, offset).map(|found| found.to_vec().into()).ok_or_else(|| {
+        let mut sent = self.0.lock();
+        if (page, offset) == (0, 0) {
+            // PostgreSQL has no row there either.
+            sent.are_expected = true;
+            return Ok(value.to_vec().into());
+        }
+        sent.at(page, offset).map(|found| found.to_vec().into()).ok_or_else(|| {
             let message = format!("the ctid {id} was not returned by this transaction");
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
                 .with_hint("Rows are stored by key. Use a value that ctid has returned.")
         })
     }
 
-    /// Forgets the values of a transaction that has ended.
+    /// Whether the client has shown that it expects pages and offsets.
+    pub fn are_expected(&self) -> bool {
+        self.0.lock().are_expected
+    }
+
+    /// Forgets the values after a transaction, if they are many.
     pub fn end_transaction(&self) {
         let mut sent = self.0.lock();
-        if !sent.values.is_empty() {
-            *sent = Sent { first: sent.first + sent.values.len() as u64, ..Sent::default() };
+        if sent.bytes > KEPT_BYTES_MAX {
+            let first = sent.first + sent.values.len() as u64;
+            *sent = Sent { first, are_expected: sent.are_expected, ..Sent::default() };
         }
     }
 }

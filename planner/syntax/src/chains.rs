@@ -102,10 +102,7 @@ fn is_operand(token: &Token) -> bool {
             | Token::Number(..)
             | Token::SingleQuotedString(_)
             | Token::NationalStringLiteral(_)
-            | Token::EscapedStringLiteral(_)
-            | Token::UnicodeStringLiteral(_)
             | Token::HexStringLiteral(_)
-            | Token::DollarQuotedString(_)
             | Token::Placeholder(_)
     )
 }

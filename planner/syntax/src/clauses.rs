@@ -27,8 +27,8 @@ pub(crate) fn known(mut tokens: Tokens) -> Tokens {
             alias_named_qualify(&mut tokens, at);
         } else if is("gist_trgm_ops") {
             signature_length(&mut tokens, at);
-        } else if word.value.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("json_")) {
-            crate::standard_json::spell(&mut tokens, at);
+        } else if is("json_table") {
+            crate::standard_json::table::spell(&mut tokens, at);
         } else if is("using") {
             join_alias(&mut tokens, at);
         } else if (is("search") || is("cycle"))
@@ -38,10 +38,6 @@ pub(crate) fn known(mut tokens: Tokens) -> Tokens {
         {
             tokens.splice(at..at + length, new);
         }
-    }
-    if !tokens.is_empty() {
-        // An expression of a definition may begin with such a call.
-        crate::standard_json::spell(&mut tokens, 0);
     }
     nested_joins(tokens)
 }

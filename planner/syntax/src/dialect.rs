@@ -3,14 +3,16 @@
 use std::any::TypeId;
 
 use quorate_types::watchdog;
-use sqlparser::ast::{self, BinaryOperator, CastKind, DescribeAlias, Expr, Statement};
+use sqlparser::ast::{BinaryOperator, CastKind, DescribeAlias, Expr, Statement};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-/// PostgreSQL's dialect. With any expression as the name of an argument (`json_object('a': 1)`,
-/// which we have not), sqlparser reads each argument of a call twice, the arguments within it four
+use crate::standard_json;
+
+/// PostgreSQL's dialect. With any expression as the name of an argument (`json_object('a': 1)`),
+/// sqlparser reads each argument of a call twice, the arguments within it four
 /// times, and so on.
 #[derive(Debug)]
 pub struct Postgres;
@@ -86,33 +88,6 @@ fn is_set_operation(parser: &Parser) -> bool {
         at += 1;
     }
     is_one(at, &[Keyword::UNION, Keyword::INTERSECT, Keyword::EXCEPT])
-}
-
-/// Reads `IS JSON`, if it comes next, as a call.
-fn json_test(parser: &mut Parser, operand: &Expr) -> Option<Result<Expr, ParserError>> {
-    /// `IS NOT JSON OBJECT WITH UNIQUE KEYS`
-    const WORDS_MAX: usize = 7;
-    crate::tokens::is_word(Some(parser.peek_token_ref()), "is").then_some(())?;
-    let (length, is_negated, flags) =
-        crate::standard_json::predicate(&parser.peek_tokens_with_location::<WORDS_MAX>())?;
-    (0..length).for_each(|_| parser.advance_token());
-    let text = format!("pg_catalog.pg_is_json(operand, {flags})");
-    let call =
-        Parser::new(&Postgres).try_with_sql(&text).and_then(|mut parser| parser.parse_expr());
-    Some(call.map(|mut call| {
-        if let Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
-            &mut call
-        {
-            list.args[0] = ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(operand.clone()));
-        }
-        match is_negated {
-            true => Expr::Nested(Box::new(Expr::UnaryOp {
-                op: ast::UnaryOperator::Not,
-                expr: Box::new(call),
-            })),
-            false => call,
-        }
-    }))
 }
 
 fn is_isnull(parser: &Parser) -> bool {
@@ -233,6 +208,9 @@ impl Dialect for Postgres {
                 query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| query)),
             );
         }
+        if let Some(construct) = standard_json::construct(parser) {
+            return Some(construct);
+        }
         let Token::Word(word) = &parser.peek_token_ref().token else { return None };
         if is_qualified_construct(parser) {
             return Some(
@@ -287,8 +265,8 @@ impl Dialect for Postgres {
             parser.advance_token();
             return Some(Ok(Expr::IsNull(Box::new(expr.clone()))));
         }
-        if let Some(test) = json_test(parser, expr) {
-            return Some(test);
+        if let Some(test) = standard_json::predicate(parser, expr) {
+            return Some(Ok(test));
         }
         parser.parse_keyword(Keyword::COLLATE).then(|| {
             let collation = parser.parse_object_name(false)?;

@@ -125,9 +125,7 @@ impl Place<'_> {
 
     fn literal(&self, text: &str) -> Option<usize> {
         self.find(|i| match self.token(Some(i)) {
-            Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => {
-                s == text || s.trim() == text
-            }
+            Some(Token::SingleQuotedString(s)) => s == text || s.trim() == text,
             _ => false,
         })
     }

@@ -2,7 +2,7 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::standard_json::{end_of, filled};
+use crate::templates::{end_of, filled};
 use crate::tokens::{is_word, word};
 
 /// The name that a token is.

@@ -121,17 +121,11 @@ impl<'a> Reader<'a> {
 
     /// A string literal. Nothing is taken if another token is next.
     pub fn string(&mut self) -> SqlResult<String> {
-        let text = match self.peek().map(|next| &next.token) {
-            Some(
-                Token::SingleQuotedString(text)
-                | Token::EscapedStringLiteral(text)
-                | Token::UnicodeStringLiteral(text),
-            ) => text.clone(),
-            Some(Token::DollarQuotedString(text)) => text.value.clone(),
-            _ => return Err(self.error()),
+        let Some(Token::SingleQuotedString(text)) = self.peek().map(|next| &next.token) else {
+            return Err(self.error());
         };
         self.at += 1;
-        Ok(text)
+        Ok(text.clone())
     }
 
     /// The texts between the commas of a list in brackets; none if no bracket is next.

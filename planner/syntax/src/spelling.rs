@@ -228,7 +228,10 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         Some("asymmetric") if before == Some("between") => 1,
         // `text ARRAY`
         Some("array")
-            if !out.is_empty() && before != Some("as") && !opens(next) && !follows_is_json(out) =>
+            if !out.is_empty()
+                && before != Some("as")
+                && !opens(next)
+                && !is_in_json_clause(out, next) =>
         {
             let brackets = [Token::LBracket, Token::RBracket];
             out.extend(brackets.map(|bracket| TokenWithSpan::new(bracket, token.span)));
@@ -276,9 +279,11 @@ fn defines(tokens: &[TokenWithSpan]) -> bool {
         && !STATEMENTS.iter().any(|first| is_word(Some(name), first))
 }
 
-fn follows_is_json(out: &[TokenWithSpan]) -> bool {
+fn is_in_json_clause(out: &[TokenWithSpan], next: Option<&TokenWithSpan>) -> bool {
     let back = |steps: usize| out.len().checked_sub(steps).and_then(|at| out.get(at));
     is_word(back(1), "json") && (is_word(back(2), "is") || is_word(back(2), "not"))
+        || is_word(next, "wrapper")
+        || is_word(back(1), "empty") && is_word(next, "on")
 }
 
 fn opens(next: Option<&TokenWithSpan>) -> bool {

@@ -11,7 +11,7 @@ use crate::locking::LockStrength;
 pub use crate::offsets::position;
 use crate::offsets::{Offsets, byte_at};
 
-/// The tokens of a text without white space and comments.
+/// The tokens of a text without white space and comments. All strings are in single quotes.
 pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     let mut tokens = crate::operators::tokenize(text).map_err(|e| {
         let place = position(Offsets::of(text).at(e.location));
@@ -35,6 +35,7 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     let mut offsets = Offsets::of(text);
     for token in &mut tokens {
         token.span = Span::new(offsets.at(token.span.start), offsets.at(token.span.end));
+        as_plain_string(&mut token.token);
     }
     refuse_reserved_characters(text, &tokens)?;
     // Placeholders with names are our own, within plans.
@@ -51,6 +52,16 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
         return Err(error.at(position(token.span.start)));
     }
     Ok(tokens)
+}
+
+/// Gives every form of a string one token, so that each is accepted wherever one is.
+fn as_plain_string(token: &mut Token) {
+    let text = match token {
+        Token::EscapedStringLiteral(text) | Token::UnicodeStringLiteral(text) => text,
+        Token::DollarQuotedString(quoted) => &mut quoted.value,
+        _ => return,
+    };
+    *token = Token::SingleQuotedString(std::mem::take(text));
 }
 
 /// sqlparser reads `0x1f` as `x'1f'`, which is one character longer.

@@ -263,6 +263,8 @@ pub struct ErrorFields {
     pub constraint: Option<String>,
     /// What was done: a line of a file, for instance.
     pub context: Option<String>,
+    /// The place of the row at fault among those that the caller has supplied.
+    pub input_row: Option<usize>,
     /// The cause, where code acts on it.
     pub cause: Option<Cause>,
 }
@@ -286,6 +288,7 @@ impl SqlError {
             data_type: None,
             constraint: None,
             context: None,
+            input_row: None,
             cause: None,
         }))
     }
@@ -359,6 +362,14 @@ impl SqlError {
     #[must_use]
     pub fn in_context(mut self, context: impl Into<String>) -> Self {
         self.context.get_or_insert_with(|| context.into());
+        self
+    }
+
+    /// Sets the type at fault.
+    #[must_use]
+    pub fn on_type(mut self, ty: &QualifiedName) -> Self {
+        self.schema = Some(ty.schema().to_owned());
+        self.data_type = Some(ty.local().to_owned());
         self
     }
 

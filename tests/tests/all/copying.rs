@@ -30,6 +30,10 @@ async fn file(client: &Client, sql: &str) -> String {
     String::from_utf8(pieces.concat()).expect("it is text")
 }
 
+fn place_of(error: &Error) -> &str {
+    error.as_db_error().and_then(|error| error.where_()).unwrap_or_default()
+}
+
 async fn count(client: &Client, table: &str) -> i64 {
     let row = client.query_one(&format!("SELECT count(*) FROM {table}"), &[]).await;
     row.expect("it is counted").get(0)
@@ -171,6 +175,7 @@ async fn the_chunks_of_a_long_file_keep_their_order_and_their_errors() {
     ] {
         let error = copy(&client, "COPY keyed FROM STDIN", lines(&wrong)).await.expect_err(code);
         assert_eq!((sqlstate(&error), count(&client, "keyed").await), (code.to_owned(), 0));
+        assert!(place_of(&error).starts_with("COPY keyed, line 20000"), "{error:?}");
     }
     let skipping = "COPY keyed FROM STDIN (ON_ERROR ignore)";
     let copied = copy(&client, skipping, lines(&[(5, "x"), (29_000, "y")])).await;
@@ -192,4 +197,28 @@ async fn a_statement_has_one_time_in_all_its_chunks_and_routines() {
     assert_eq!(count(&client, times).await, 2);
     let first = client.simple_query("SELECT 1 WHERE statement_timestamp() = now()").await;
     assert!(matches!(first.expect("it answers").last(), Some(CommandComplete(1))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_that_does_not_fit_is_named_or_skipped() {
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
+    let table = "CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+        CREATE TABLE t (id positive PRIMARY KEY, name varchar(3) NOT NULL, price numeric(3, 1));
+        INSERT INTO t VALUES (9, 'old', 1)";
+    client.batch_execute(table).await.expect("made");
+    for (line, place) in [
+        ("2,long,1", "COPY t, line 2, column name: \"long\""),
+        ("2,b,99.99", "COPY t, line 2, column price: \"99.99\""),
+        ("2,,1", "COPY t, line 2"),
+        ("9,b,1", "COPY t, line 2"),
+        ("2,b,1\r", "COPY t, line 2"),
+    ] {
+        let file = vec![format!("1,a,1\n{line}\n3,c,1\n")];
+        let error = copy(&client, "COPY t FROM STDIN CSV", file).await.expect_err(line);
+        assert_eq!(place_of(&error), place);
+    }
+    let file = vec![String::from("1,äöü,99.9\n2,long,1\n3,c,100\n0,d,1\n5,e,1\n")];
+    let copied = copy(&client, "COPY t FROM STDIN (FORMAT csv, ON_ERROR ignore)", file).await;
+    assert_eq!(copied.expect("copied"), 2);
 }

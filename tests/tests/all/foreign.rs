@@ -42,7 +42,7 @@ async fn postgres_fdw_changes_rows_one_by_one() {
     assert_eq!(stock, "ITEM 2999-2999,ITEM 12-12,ITEM 1-1");
     assert_eq!(text(&remote, "SELECT array_agg(n ORDER BY n)::text FROM log").await, "{2,11}");
 
-    // A row keeps its number in a transaction, and no later row gets it.
+    // A row keeps its number.
     let numbers = async |sql: &str| {
         let answers = remote.simple_query(sql).await.expect(sql).into_iter();
         Vec::from_iter(answers.filter_map(|answer| match answer {
@@ -53,15 +53,13 @@ async fn postgres_fdw_changes_rows_one_by_one() {
     let select = "SELECT ctid FROM log ORDER BY n";
     let twice = numbers(&format!("SET quorate.ctid_output = number; {select}; {select}")).await;
     assert_eq!(twice, ["(0,1)", "(0,2)", "(0,1)", "(0,2)"]);
-    assert_eq!(numbers(select).await, ["(0,3)", "(0,4)"]);
-    let literal = remote.batch_execute("DELETE FROM log WHERE ctid = '(0,3)'").await;
-    assert_eq!(sqlstate(&literal.expect_err("a number ends with its transaction")), "22023");
-    let by_number = "SELECT n FROM log WHERE ctid IN ('(0,6)')";
-    assert_eq!(numbers(&format!("{select}; {by_number}")).await, ["(0,5)", "(0,6)", "11"]);
+    assert_eq!(numbers("SELECT n FROM log WHERE ctid IN ('(0,0)', '(0,2)')").await, ["11"]);
+    let unknown = remote.batch_execute("DELETE FROM log WHERE ctid = '(0,3)'").await;
+    assert_eq!(sqlstate(&unknown.expect_err("no row has that number")), "22023");
 
     // The key alone finds every version of its row.
     let key = numbers(&format!("SET quorate.ctid_output = key; {select}")).await.remove(0);
-    let version = numbers(&format!("RESET quorate.ctid_output; {select}")).await.remove(0);
+    let version = numbers("SELECT ctid::text FROM log ORDER BY n").await.remove(0);
     remote.batch_execute("UPDATE log SET n = n + 1").await.expect("the update");
     for test in ["= '$'", "IN ('$', NULL)", "= (SELECT '$'::tid)", "= ANY (ARRAY['$'::tid])"] {
         let sql = format!("SELECT n FROM log WHERE ctid {test}");

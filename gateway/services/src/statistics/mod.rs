@@ -11,6 +11,7 @@ use std::time::Duration;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::SqlError;
+use quorate_planner::kv::KvTxn;
 use quorate_planner::plan::Planner;
 use quorate_planner::rows::statistics::TableStatistics;
 use quorate_planner::rows::statistics::usage::Figure;
@@ -86,8 +87,32 @@ impl Analyzer {
         catalog: &Arc<CatalogSnapshot>,
         is_automatic: bool,
     ) -> Result<f64, SqlError> {
+        self.gather(table, catalog, is_automatic, None).await
+    }
+
+    /// The same for a table that only a transaction knows so far.
+    ///
+    /// # Errors
+    /// Those of reading the table and of storing the statistics.
+    pub async fn analyze_new(
+        &self,
+        table: &Arc<TableDef>,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+    ) -> Result<f64, SqlError> {
+        self.gather(table, catalog, false, Some(txn.nested())).await
+    }
+
+    async fn gather(
+        &self,
+        table: &Arc<TableDef>,
+        catalog: &Arc<CatalogSnapshot>,
+        is_automatic: bool,
+        txn: Option<Arc<dyn KvTxn>>,
+    ) -> Result<f64, SqlError> {
         let mut sample = Sample::new(table, catalog)?;
-        while sample.read_page(Arc::new(Txn::begin(self.kv.clone(), false))).await? {
+        let new_txn = || -> Arc<dyn KvTxn> { Arc::new(Txn::begin(self.kv.clone(), false)) };
+        while sample.read_page(txn.clone().unwrap_or_else(new_txn)).await? {
             tokio::task::yield_now().await;
         }
         let gathered = Arc::new(sample.finish()?);

@@ -28,7 +28,15 @@ impl Admin<'_> {
         for table in tables_of(&catalog, &asked.tables)? {
             let owner = access.owner(On::Object(table.id));
             if access.is_superuser(role) || access.has_rights_of(role, owner) {
-                self.gateway.analyzer.analyze(&TableDef::readable(&table), &catalog, false).await?;
+                let table = TableDef::readable(&table);
+                let analyzer = &self.gateway.analyzer;
+                let committed = self.gateway.catalog.current();
+                match self.txn.running() {
+                    Ok(open) if committed.table_of_storage(table.storage_id).is_none() => {
+                        analyzer.analyze_new(&table, &catalog, &open.txn).await?
+                    }
+                    _ => analyzer.analyze(&table, &catalog, false).await?,
+                };
             } else if !asked.tables.is_empty() {
                 let name = table.name.local();
                 let message = format!("skipping \"{name}\" --- only its owner can analyze it");

@@ -92,7 +92,7 @@ impl Incoming {
             let (rows, lines) = maker.rows(chunk)?;
             let Some(encoder) = encoder else { return Ok((Rows::Parsed(rows), lines)) };
             let encoded = encoder.encode(rows).await;
-            let encoded = encoded.map_err(|error| error.in_context(maker.of_lines(&lines)))?;
+            let encoded = encoded.map_err(|error| maker.located(error, &lines))?;
             Ok((Rows::Encoded(Box::new(encoded)), lines))
         })));
         Ok(())
@@ -119,7 +119,7 @@ impl Incoming {
             Rows::Parsed(rows) => self.adding.add(executor, rows).await,
             Rows::Encoded(rows) => self.adding.add_encoded(executor, *rows).await,
         };
-        added.map_err(|error| error.in_context(self.maker.of_lines(&lines)))?;
+        added.map_err(|error| self.maker.located(error, &lines))?;
         let added = self.adding.rows - before;
         executor.client.activity.add_copy_progress(0, added, lines.rows.saturating_sub(added));
         Ok(())
@@ -130,8 +130,8 @@ impl Incoming {
     /// # Errors
     /// `23503` if a row violates a foreign key.
     pub async fn finish(self, executor: &mut Executor) -> SqlResult<usize> {
-        if self.skipped > 0 {
-            let rows = self.skipped;
+        let rows = self.skipped + self.adding.skipped_rows();
+        if rows > 0 {
             let were = if rows == 1 { "row was" } else { "rows were" };
             let message = format!("{rows} {were} skipped due to data type incompatibility");
             executor.notices.note(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));

@@ -91,6 +91,11 @@ impl BulkInsert {
         self.note(added)
     }
 
+    /// The number of rows that were left out because of a domain.
+    pub(super) fn skipped_rows(&self) -> usize {
+        self.events.skipped_rows
+    }
+
     fn note(&mut self, (rows, events): (u64, Events)) -> Result<(), SqlError> {
         self.rows += usize::try_from(rows).unwrap_or(usize::MAX);
         self.events.append(events)

@@ -454,6 +454,10 @@ impl SettingDef {
             },
             Kind::Locale => match value {
                 "" | "C" | "POSIX" | "C.UTF-8" | "C.utf8" => Ok(value.to_owned()),
+                // This locale differs from "C" only in the currency sign of `to_char`.
+                "en_US" | "en_US.UTF-8" | "en_US.utf8" if self.name != "lc_monetary" => {
+                    Ok(value.to_owned())
+                }
                 _ => Err(refused(self, value, "C")),
             },
             Kind::Words => match Config::named(value) {

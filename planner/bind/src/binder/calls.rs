@@ -293,6 +293,7 @@ impl Binder<'_> {
             (_, [_, _]) if let Some(function) = operator_of_function(name) => {
                 self.operator_function(name, function, args)
             }
+            _ if super::standard_json::is_question(name, &args) => self.json_question(name, args),
             ("pg_typeof", [value]) => {
                 Ok(Expr::constant(Datum::Int(value.ty.oid().into()), PgType::RegType))
             }
@@ -335,9 +336,12 @@ impl Binder<'_> {
                 let now = self.call("clock_timestamp", Vec::new())?;
                 self.call("to_char", vec![now, Expr::text("Dy Mon DD HH24:MI:SS.US YYYY TZ")])
             }
-            ("uuidv7" | "uuid_generate_v7", []) => {
+            ("uuidv7" | "uuid_generate_v7" | "uuid_generate_v1" | "uuid_generate_v1mc", []) => {
                 let now = self.call("clock_timestamp", Vec::new())?;
-                self.call("pg_uuid_at", vec![now])
+                self.call(
+                    if name.ends_with('7') { "pg_uuid_at" } else { "pg_uuid_of_time" },
+                    vec![now],
+                )
             }
             ("current_timestamp" | "localtimestamp" | "current_time" | "localtime", [digits])
                 if let Some(Datum::Int(digits @ 0..)) = digits.as_const() =>

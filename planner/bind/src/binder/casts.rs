@@ -248,8 +248,11 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let ty = self.data_type(target)?;
         self.note_row_table(target, ty);
-        let operand = self.expr_for(operand, ty)?;
-        self.cast_to(operand, target)
+        let mut value = self.expr_for(operand, ty)?;
+        if quorate_syntax::standard_json::is_constructor(operand) {
+            value = self.json_returned(value, ty)?;
+        }
+        self.cast_to(value, target)
     }
 
     pub(super) fn data_type(&mut self, ty: &ast::DataType) -> SqlResult<PgType> {

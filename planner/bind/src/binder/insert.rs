@@ -363,7 +363,11 @@ impl Binder<'_> {
             binder.level().items.push(item);
             let given =
                 condition.map(|sql| binder.condition(&expression(&sql)?, "WHERE")).transpose()?;
-            Ok((binder.exprs(&parts)?, given.map(bare).map(Expr::conjuncts).unwrap_or_default()))
+            // No variable hides a column of a constraint.
+            let variables = binder.variables.take_if(|_| !is_written);
+            let wanted = binder.exprs(&parts);
+            binder.variables = binder.variables.or(variables);
+            Ok((wanted?, given.map(bare).map(Expr::conjuncts).unwrap_or_default()))
         })?;
         let read: Cols = wanted.iter().chain(&given).flat_map(Expr::columns).collect();
         let columns = def.columns.iter().zip(&leaf.row).filter(|(_, col)| read.contains(col));

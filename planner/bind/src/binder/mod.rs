@@ -49,6 +49,7 @@ mod scope;
 mod search;
 mod select;
 mod sharing;
+mod standard_json;
 mod stored;
 mod strictness;
 mod table_functions;

@@ -14,6 +14,7 @@ use quorate_syntax::names::folded;
 use quorate_syntax::spelling::CURRENT_OF;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::simple::row_id::TID;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast::{self, SetExpr, TableFactor};
 
@@ -219,6 +220,8 @@ impl Binder<'_> {
             leaf: self.new_column("tableoid", PgType::Oid),
             returning: None,
             stamps_new_rows: false,
+            new_key: None,
+            skips_domain_failures: false,
             triggers: Vec::new(),
             instead: None,
             guards: Vec::new(),
@@ -431,6 +434,9 @@ impl Binder<'_> {
             }
             self.merge_action = Some(action);
         }
+        let stamp = Expr::new(Kind::Session(SessionValue::RowVersion), version::TYPE, Vec::new());
+        let new_key = self.new_column("key", TID);
+        let ctid = system("ctid", self.ctid(new_key, stamp.clone())?);
         let items = &mut self.level().items;
         if has_leaf {
             items[0].system.retain(|column| column.name != leaf.name);
@@ -440,8 +446,7 @@ impl Binder<'_> {
             items[0].columns = shown;
             // The key that was read may not be the key of the new row.
             items[0].system.retain(|column| column.name != "ctid");
-            let stamp =
-                Expr::new(Kind::Session(SessionValue::RowVersion), version::TYPE, Vec::new());
+            items[0].system.extend((has_leaf && modify.command != Command::Merge).then_some(ctid));
             items[0].version = has_leaf.then(|| system(super::versions::NAME, stamp));
         }
         items[0].system.extend(xmax);
@@ -460,7 +465,9 @@ impl Binder<'_> {
         let mut outputs =
             self.in_place(Place::list("RETURNING"), |binder| binder.select_list(list))?.outputs;
         self.merge_action = None;
-        modify.stamps_new_rows = self.versions.reads > versions_read;
+        let reads_key = outputs.iter().any(|output| output.expr.columns().contains(&new_key));
+        modify.new_key = reads_key.then_some(new_key);
+        modify.stamps_new_rows = reads_key || self.versions.reads > versions_read;
         for output in &mut outputs {
             output.expr = self.known(std::mem::take(&mut output.expr))?;
         }

@@ -280,7 +280,10 @@ impl<'a> Binder<'a> {
         // The key shows the values of the primary key, and the table those of the partition key.
         let guard = Some((access, WHOLE_TABLE));
         item.system.push(Attribute { guard, ..Attribute::new("tableoid", self.column(oid)) });
-        item.system.push(Attribute { guard, ..Attribute::new("ctid", self.ctid(key, version)?) });
+        item.system.push(Attribute {
+            guard,
+            ..Attribute::new("ctid", self.ctid(key, self.column(version))?)
+        });
         item.version =
             Some(Attribute { guard, ..Attribute::new(versions::NAME, self.column(version)) });
         item.stored =

@@ -34,8 +34,8 @@ fn may_repeat(value: &Expr) -> bool {
 
 impl Binder<'_> {
     /// The `ctid` of a row.
-    pub(super) fn ctid(&mut self, key: Col, version: Col) -> SqlResult<Expr> {
-        self.plain_call(CTID, vec![self.column(key), self.column(version)])
+    pub(super) fn ctid(&mut self, key: Col, version: Expr) -> SqlResult<Expr> {
+        self.plain_call(CTID, vec![self.column(key), version])
     }
 
     fn key_in(&mut self, value: &Expr) -> SqlResult<Expr> {

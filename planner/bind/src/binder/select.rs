@@ -437,6 +437,12 @@ impl Binder<'_> {
                     .about(Mention::Relation, table));
             }
             for row in items.iter().flat_map(|stored| &stored.rows) {
+                let table = self.context.catalog.table_by_id(row.table);
+                if let Some(view) = table.filter(|table| table.materialized.is_some()) {
+                    let name = view.name.local();
+                    let message = format!("cannot lock rows in materialized view \"{name}\"");
+                    return error(SqlState::WRONG_OBJECT_TYPE, message);
+                }
                 self.lock_access(row.access);
                 self.admit(&mut rel, row.key, PolicyCommand::Update)?;
                 self.locks = self.locks.max(Some(strength));

@@ -2,6 +2,7 @@
 //! change no value: each cast is one that the operator or function applies anyway.
 
 use quorate_functions::call::Arg;
+use quorate_functions::json::standard;
 use quorate_functions::registry::REGISTRY;
 use quorate_functions::resolve;
 use quorate_syntax::deparse::unnested;
@@ -60,6 +61,17 @@ impl Rewriter<'_> {
     /// The type of an expression of the original tree, without a modifier.
     fn type_of(&self, expr: &Expr) -> Option<PgType> {
         self.notes.types.get(&address(expr)).map(PgType::without_modifier)
+    }
+
+    /// Gives a column of `JSON_TABLE` the function that its type has chosen.
+    pub(super) fn name_json_column(&self, expr: &mut Expr) {
+        if let Some(ty) = self.type_of(expr)
+            && let Expr::Function(call) = expr
+            && let [_, ast::ObjectNamePart::Identifier(name)] = &mut call.name.0[..]
+            && name.value == standard::COLUMN
+        {
+            standard::of_column(ty).clone_into(&mut name.value);
+        }
     }
 
     /// Shows that an expression of type `from` is converted.

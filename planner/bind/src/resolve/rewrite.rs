@@ -612,7 +612,10 @@ impl VisitorMut for Rewriter<'_> {
                 name.into_iter().for_each(|name| *collation = name);
             }
             Expr::Tuple(fields) => *fields = self.fields(std::mem::take(fields)),
-            Expr::Function(call) => self.call(call),
+            Expr::Function(call) => {
+                self.call(call);
+                self.name_json_column(expr);
+            }
             _ => {}
         }
         if self.detail == Detail::Casts {

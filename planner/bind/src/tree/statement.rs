@@ -194,6 +194,10 @@ pub struct Modify {
     pub returning: Option<Vec<Expr>>,
     /// Whether inserted rows get the transaction's stamp, because the statement returns `xmin`.
     pub stamps_new_rows: bool,
+    /// The key of the new row, if the statement returns `ctid`.
+    pub new_key: Option<Col>,
+    /// Whether a row that violates a domain is left out.
+    pub skips_domain_failures: bool,
     /// The statement triggers that it fires.
     pub triggers: Vec<super::BoundTrigger>,
     /// The row triggers of a view, which take the place of the writes.

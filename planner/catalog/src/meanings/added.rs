@@ -88,6 +88,17 @@ const NAMES: &[(Feature, &str)] = &[
         "pg_ascii_pattern pg_initcap pg_jsonb_sort_key pg_lower pg_sort_key pg_upper",
     ),
     (Feature::ColumnNumbers, "pg_ctid pg_numbered_tid pg_tid_key pg_tid_versions_agree"),
+    (
+        Feature::DatabaseLimits,
+        "pg_sequence_last_value pg_stat_get_analyze_count pg_stat_get_autoanalyze_count \
+         pg_stat_get_autovacuum_count pg_stat_get_dead_tuples pg_stat_get_last_analyze_time \
+         pg_stat_get_last_autoanalyze_time pg_stat_get_last_autovacuum_time \
+         pg_stat_get_last_vacuum_time pg_stat_get_live_tuples pg_stat_get_mod_since_analyze \
+         pg_stat_get_numscans pg_stat_get_tuples_deleted pg_stat_get_tuples_fetched \
+         pg_stat_get_tuples_hot_updated pg_stat_get_tuples_inserted pg_stat_get_tuples_returned \
+         pg_stat_get_tuples_updated pg_stat_get_vacuum_count pg_uuid_of_time uuid_generate_v1 \
+         uuid_generate_v1mc",
+    ),
 ];
 
 /// The feature that came with a built-in name; `None` for an older name, or one that is not built

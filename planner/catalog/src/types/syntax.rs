@@ -22,6 +22,7 @@ use crate::extensions;
 use crate::names::Names;
 use crate::names::precedence::is_built_in_type;
 use crate::names::syntax::{folded, object_name, object_named, user_type_name};
+use crate::schemas::INFORMATION_SCHEMA;
 use crate::schemas::PG_CATALOG;
 use crate::store::snapshot::CatalogSnapshot;
 
@@ -174,6 +175,12 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
         Some(catalog) => catalog.qualifies(schema, extensions::of_type(&last)),
         None => schema == PUBLIC && is_of_extension(&last),
     };
+    // These two domains of the standard have no constraints.
+    match (schema.as_deref(), &*last) {
+        (Some(INFORMATION_SCHEMA), "sql_identifier") => return Ok(PgType::Name),
+        (Some(INFORMATION_SCHEMA), "character_data") => return Ok(PgType::Varchar(None)),
+        _ => {}
+    }
     let of_system = schema.as_ref().is_none_or(|schema| schema == "pg_catalog" || is_home(schema));
     // Quoted, `char` is another type than without.
     let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());

@@ -138,14 +138,14 @@ fn assignment(r: &mut Reader<'_>) -> SqlResult<Option<(Option<String>, Option<St
     let is_path = setting.as_ref().is_some_and(|name| name.eq_ignore_ascii_case("search_path"));
     let is_name = |text: &str| is_path && (tokens.len() > 1 || !text.contains([',', '"']));
     let part = |token: &Token| match token {
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) if is_name(text) => {
+        Token::SingleQuotedString(text) if is_name(text) => {
             quorate_types::names::identifier_sql(text)
         }
         Token::Word(word) if is_path && word.quote_style.is_some() => {
             quorate_types::names::identifier_sql(&word.value)
         }
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text.clone(),
-        Token::DollarQuotedString(text) => text.value.clone(),
+        Token::SingleQuotedString(text) => text.clone(),
+        Token::Word(word) if word.quote_style.is_some() => word.value.clone(),
         Token::Comma => String::from(", "),
         other => other.to_string(),
     };
@@ -157,9 +157,7 @@ fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {
     if r.take("password") {
         let error = r.error();
         options.password = Some(match r.advance().map(|token| &token.token) {
-            Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
-                NewPassword::Plain(text.clone())
-            }
+            Some(Token::SingleQuotedString(text)) => NewPassword::Plain(text.clone()),
             Some(Token::Word(word)) if word.value.eq_ignore_ascii_case("null") => NewPassword::None,
             _ => return Err(error),
         });

@@ -3,7 +3,7 @@
 
 pub(crate) mod edit;
 pub(crate) mod paths;
-pub(crate) mod standard;
+pub mod standard;
 pub mod values;
 
 use quorate_types::PgType;

@@ -16,8 +16,19 @@ use crate::call::{Arg, Call, Resolved};
 use crate::cast::{is_text, of_string, string};
 use crate::registry::Registry;
 
+/// A column of `JSON_TABLE`, whose function depends on its type.
+pub const COLUMN: &str = "pg_json_column";
+
+/// The function that reads such a column.
+pub fn of_column(ty: PgType) -> &'static str {
+    let is_json = matches!(ty, PgType::Json | PgType::Jsonb);
+    let has_parts = is_json || element_of(ty).is_some() || RowType::in_type(ty).is_some();
+    if has_parts { "json_query" } else { "json_value" }
+}
+
 pub(crate) fn define(all: &mut Registry) {
-    all.rule("json_exists|json_value|json_query|pg_json_column nonstrict", of_question, answer);
+    all.rule("json_exists|json_value|json_query nonstrict", of_question, answer);
+    all.expanded(COLUMN, of_question);
     all.rule("pg_standard_json_object stable nonstrict", of_constructor, object);
     all.rule("pg_standard_json_array|json_array stable nonstrict", of_constructor, array);
     all.rule("json_scalar stable", of_constructor, |call, v| {
@@ -33,7 +44,8 @@ pub(crate) fn define(all: &mut Registry) {
 }
 
 /// A call has the document and the path, and perhaps the variables, the flags, and the values for
-/// `ON EMPTY` and `ON ERROR`, which have the result's type.
+/// `ON EMPTY` and `ON ERROR`, which have the result's type. The names of the variables that are
+/// dates or times may follow.
 fn of_question(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     use PgType::{Bool, Int4, Jsonb, Text};
     let mut types = vec![Jsonb, PgType::Simple(Simple::JsonPath)];
@@ -46,8 +58,9 @@ fn of_question(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> 
         ("json_exists", [_, _]) => Bool,
         ("json_value", [_, _]) => Text,
         ("json_query", [_, _]) => Jsonb,
-        (_, [_, _, _, _, value, _]) => {
+        (_, [_, _, _, _, value, _, moments @ ..]) => {
             types.extend([Jsonb, Int4, value.ty, value.ty]);
+            types.extend(moments.iter().map(|_| Text));
             value.ty
         }
         _ => return Ok(None),
@@ -204,9 +217,7 @@ fn converted(item: &Json, ty: PgType, is_quoted: bool) -> SqlResult<Datum<'stati
 /// The result for the items that a path has found, of which there is at least one.
 fn result_of(call: &Call<'_>, found: Vec<Json>, options: i64) -> SqlResult<Datum<'static>> {
     let is_json = matches!(call.ret, PgType::Json | PgType::Jsonb);
-    let has_parts =
-        is_json || element_of(call.ret).is_some() || RowType::in_type(call.ret).is_some();
-    let is_query = call.name == "json_query" || call.name == "pg_json_column" && has_parts;
+    let is_query = call.name == "json_query";
     if options & flags::WRAPPER != 0 || options & flags::CONDITIONAL_WRAPPER != 0 && found.len() > 1
     {
         return converted(
@@ -234,13 +245,27 @@ fn result_of(call: &Call<'_>, found: Vec<Json>, options: i64) -> SqlResult<Datum
     }
 }
 
+/// Turns the strings of the variables with these names into dates or times.
+fn read_moments(variables: &mut Json, names: &[Datum<'_>]) {
+    let Json::Object(members) = variables else { return };
+    let is_named =
+        |name: &str| names.iter().any(|given| string(given).is_ok_and(|given| given == name));
+    for (_, member) in members.iter_mut().filter(|(name, _)| is_named(name)) {
+        // An infinite date has no ISO form, and stays a string.
+        if let Ok(moment) = member.value.clone().into_moment() {
+            member.value = moment;
+        }
+    }
+}
+
 fn answer(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if v[0].is_null() || v[1].is_null() {
         return Ok(Datum::Null);
     }
     let root = parse(string(&v[0])?)?.value;
     let path = Path::parse(string(&v[1])?)?;
-    let variables = parse(v.get(2).map_or(Ok("{}"), string)?)?.value;
+    let mut variables = parse(v.get(2).map_or(Ok("{}"), string)?)?.value;
+    read_moments(&mut variables, v.get(6..).unwrap_or_default());
     let options = v.get(3).map_or(Ok(0), Datum::int)?;
     let given = |place: usize| match v.get(place) {
         None if call.name == "json_exists" => Datum::Bool(false),

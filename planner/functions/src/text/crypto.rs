@@ -10,6 +10,7 @@ use ring::{digest, hmac};
 use sha2::Digest as _;
 use uuid::{Builder, Uuid};
 
+use super::md5_crypt;
 use crate::call::Call;
 use crate::registry::Registry;
 
@@ -19,6 +20,8 @@ const SALT_DIGITS: &[u8; 64] = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrs
 const SALT_LENGTH: usize = 29;
 /// A hash cannot be canceled: at this cost it takes some seconds.
 const COST_MAX: u32 = 16;
+/// Units of 100 ns from the beginning of the Gregorian calendar.
+const TICKS_TO_1970: u64 = 0x01B2_1DD2_1381_4000;
 
 pub(crate) fn define(all: &mut Registry) {
     for ty in ["text", "bytea"] {
@@ -47,6 +50,15 @@ pub(crate) fn define(all: &mut Registry) {
         let mut rest: [u8; 10] = random()?;
         rest[..2].copy_from_slice(&(stamp as u16 & 0xfff).to_be_bytes());
         uuid(Builder::from_unix_timestamp_millis(stamp >> 12, &rest).into_uuid())
+    });
+    // Version 1, with a random multicast address in the place of the machine's.
+    all.add("pg_uuid_of_time(timestamptz) uuid volatile", |_, v| {
+        let ticks =
+            v[0].int()?.max(0).cast_unsigned().saturating_mul(10).saturating_add(TICKS_TO_1970);
+        let [high, low, mut node @ ..] = random::<8>()?;
+        node[0] |= 3;
+        let counter = u16::from_be_bytes([high, low]);
+        uuid(Builder::from_gregorian_timestamp(ticks, counter, &node).into_uuid())
     });
     all.add("uuid_generate_v3|uuid_generate_v5(uuid, text) uuid", of_name);
     all.add("uuid_extract_version(uuid) int2", |_, v| {
@@ -120,13 +132,17 @@ fn of_name(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     uuid(build(hashed.first_chunk().copied().unwrap_or_default()).into_uuid())
 }
 
-fn only_bcrypt() -> SqlError {
-    SqlError::unsupported(format_args!("a salt other than bf with a cost of up to {COST_MAX}"))
+fn unknown_salt() -> SqlError {
+    SqlError::unsupported(format_args!(
+        "a salt other than md5, or bf with a cost of up to {COST_MAX}"
+    ))
 }
 
 fn salt(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    if word(&v[0])? != "bf" {
-        return Err(only_bcrypt());
+    match &*word(&v[0])? {
+        "md5" => return Ok(md5_crypt::salt(random()?).into()),
+        "bf" => {}
+        _ => return Err(unknown_salt()),
     }
     let cost @ 4..=31 = v.get(1).map_or(Ok(6), Datum::int)? else {
         return Err(invalid("gen_salt: Incorrect number of rounds"));
@@ -140,10 +156,13 @@ fn salt(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 
 fn crypt(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let given = v[1].bytes()?;
+    if let Some(hashed) = md5_crypt::hash(v[0].bytes()?, given) {
+        return Ok(hashed.into());
+    }
     let [b'$', b'2', b'a', b'$', tens, ones, b'$', digits @ ..] =
         given.get(..SALT_LENGTH).unwrap_or(given)
     else {
-        return Err(only_bcrypt());
+        return Err(unknown_salt());
     };
     let wrong = || invalid("invalid salt");
     let cost: u32 = String::from_utf8_lossy(&[*tens, *ones]).parse().map_err(|_| wrong())?;
@@ -152,7 +171,7 @@ fn crypt(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let [first @ .., last] = <[u128; 22]>::try_from(values).map_err(|_| wrong())?;
     let salt = first.iter().fold(0, |salt, value| salt << 6 | value) << 2 | last >> 4;
     if cost > COST_MAX {
-        return Err(only_bcrypt());
+        return Err(unknown_salt());
     }
     watchdog::check_now();
     let hashed =

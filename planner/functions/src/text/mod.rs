@@ -7,6 +7,7 @@ pub mod collations;
 pub(crate) mod crypto;
 pub(crate) mod format;
 pub mod like;
+mod md5_crypt;
 mod number_format;
 pub mod patterns;
 pub mod prefixes;

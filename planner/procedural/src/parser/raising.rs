@@ -11,7 +11,8 @@ const OPTIONS: [&str; 9] =
 
 const CURRENT_ITEMS: [&str; 2] = ["row_count", "pg_context"];
 
-const STACKED_ITEMS: [&str; 10] = [
+const STACKED_ITEMS: [&str; 11] = [
+    "pg_context",
     "returned_sqlstate",
     "message_text",
     "pg_exception_detail",

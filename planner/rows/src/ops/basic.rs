@@ -215,6 +215,7 @@ impl Operator for Input {
         ready!(frame.tick(cx))?;
         let rows = std::mem::take(&mut frame.input);
         let has_row = self.1 < rows.len();
+        frame.input_row = has_row.then_some(self.1);
         if has_row {
             rows.load(self.1, frame, &self.0);
             self.1 += 1;

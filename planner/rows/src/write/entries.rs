@@ -33,6 +33,8 @@ pub struct Writes {
     pub(super) wanted: Vec<Bytes>,
     /// The unique keys that are removed, and the rows that lose a key which may be referenced.
     pub(super) removed: Vec<Bytes>,
+    /// The unique keys of rows that the caller has supplied, each with the place of its row.
+    pub(super) supplied: Vec<(Bytes, usize)>,
     /// The size of the keys and values in `puts`.
     bytes: usize,
 }

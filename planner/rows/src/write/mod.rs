@@ -166,8 +166,10 @@ fn duplicate(catalog: &CatalogSnapshot, key: &[u8], writes: &Writes) -> SqlError
     let plain = || {
         SqlError::new(SqlState::UNIQUE_VIOLATION, "duplicate key value violates unique constraint")
     };
-    describe_written(catalog, key, &|key| writes.value_of(key))
-        .map_or_else(plain, |description| description.unique_violation())
+    let mut error = describe_written(catalog, key, &|key| writes.value_of(key))
+        .map_or_else(plain, |description| description.unique_violation());
+    error.input_row = writes.supplied.iter().find(|(known, _)| known == key).map(|(_, row)| *row);
+    error
 }
 
 async fn check_absent(
@@ -208,6 +210,7 @@ impl Pending {
         if !written.is_empty() {
             check_absent(written, &*run.txn.live(), &run.catalog, &writes).await?;
         }
+        self.writes.supplied = std::mem::take(&mut writes.supplied);
         writes.into_ops()?.try_for_each(|op| run.txn.write(op))
     }
 
@@ -271,6 +274,8 @@ changes to other rows.";
         let is_early = run.txn.locks_before_writing() || !run.txn.checks_at_commit();
         // A routine may handle the error.
         let checks = must_check || run.nesting.depth > 0 || is_early || self.has_collated_key;
+        // The commit could not name the line of a file.
+        let checks = checks || !self.writes.supplied.is_empty();
         if !self.spilled.is_empty() {
             Box::pin(self.apply_spilled(run, checks)).await?;
             return Ok(std::mem::take(&mut self.events));

@@ -152,7 +152,8 @@ impl Shape {
             Some((name, CheckKind::Domain(domain))) => Err(error(format!(
                 "value for domain {domain} violates check constraint \"{name}\""
             ))
-            .on_constraint(name)),
+            .on_constraint(name)
+            .on_type(&domain)),
             Some((name, CheckKind::Table)) => {
                 let message = format!(
                     "new row for relation \"{}\" violates check constraint \"{name}\"",
@@ -235,7 +236,7 @@ pub(super) fn failing(error: SqlError, table: &TableDef, row: &Row) -> SqlResult
 
 fn null_in(domain: &QualifiedName) -> SqlError {
     let message = format!("domain {domain} does not allow null values");
-    SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
+    SqlError::new(SqlState::NOT_NULL_VIOLATION, message).on_type(domain)
 }
 
 /// `23502` if a `NOT NULL` column of a row is NULL.

@@ -109,6 +109,9 @@ pub(crate) struct Writer {
     /// The statement itself reads the rows of `RETURNING`, so they stay in memory.
     pub is_read_back: bool,
     stamps_new_rows: bool,
+    skips_domain_failures: bool,
+    /// Where `RETURNING` reads the key of the new row.
+    new_key: Option<Slot>,
     /// Where `RETURNING` of a `MERGE` reads the action.
     taken: Option<Slot>,
     spare: SpareRows,
@@ -277,6 +280,8 @@ impl Writer {
             result: Default::default(),
             is_read_back: false,
             stamps_new_rows: modify.stamps_new_rows,
+            skips_domain_failures: modify.skips_domain_failures,
+            new_key: modify.new_key.map(Slot::from),
             taken: (modify.command == Command::Merge).then(|| modify.taken.into()),
             spare: SpareRows::default(),
         })
@@ -312,11 +317,24 @@ impl Writer {
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<(u64, Spool)> {
+        self.write_rows(frame, pending).await.map_err(|mut error| {
+            error.input_row = frame.input_row.take();
+            error
+        })?;
+        Ok(std::mem::take(&mut self.result))
+    }
+
+    async fn write_rows(&mut self, frame: &mut Frame, pending: &mut Pending) -> SqlResult<()> {
         let mut proposed = Vec::new();
         while poll_fn(|cx| self.source.next(frame, cx)).await? {
             for number in 0..self.actions.len() {
                 if self.actions[number].condition.run(frame).await? {
-                    self.act(number, &mut proposed, frame, pending).await?;
+                    match self.act(number, &mut proposed, frame, pending).await {
+                        Err(error) if self.skips_domain_failures && error.data_type.is_some() => {
+                            pending.events.skipped_rows += 1;
+                        }
+                        done => done?,
+                    }
                     break;
                 }
             }
@@ -328,7 +346,7 @@ impl Writer {
         if !proposed.is_empty() {
             Box::pin(self.upsert(proposed, frame, pending)).await?;
         }
-        Ok(std::mem::take(&mut self.result))
+        Ok(())
     }
 
     async fn act(
@@ -522,6 +540,7 @@ impl Writer {
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<()> {
+        self.show_key(&entries, frame);
         pending.insert(&self.leaves[leaf].target, &row, entries, frame)?;
         self.leaves[leaf].usage.wrote(Figure::Inserts);
         pending.flush(frame.run()?).await?;
@@ -578,6 +597,7 @@ impl Writer {
                 if has_triggers {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
+                self.show_key(&after, frame);
                 pending.claim(target, &after, &frame.run()?.catalog)?;
                 pending.events.written(&target.def, target.enforced(frame)?, row, Some(&old))?;
                 pending.writes.update(before, after);
@@ -586,6 +606,7 @@ impl Writer {
                 pending.writes.delete(before);
                 let target = &self.leaves[*other].target;
                 let entries = self.leaves[*other].stamped_entries(row, frame)?;
+                self.show_key(&entries, frame);
                 pending.insert(target, row, entries, frame)?;
                 self.leaves[*other].usage.wrote(Figure::Inserts);
             }
@@ -662,6 +683,12 @@ impl Writer {
         pending.events.capture((self.table.id, event), rows)
     }
 
+    fn show_key(&self, entries: &Entries, frame: &mut Frame) {
+        if let (Some(slot), Some((key, _))) = (self.new_key, &entries[0].pair) {
+            frame[slot] = key.to_vec().into();
+        }
+    }
+
     /// Counts a row, and computes `RETURNING` for it.
     async fn written(&mut self, new: Option<(usize, &Row)>, frame: &mut Frame) -> SqlResult<()> {
         if let Some((leaf, row)) = new.filter(|_| self.guards.has(Guarded::Written)) {
@@ -721,6 +748,13 @@ impl Pending {
         }
         self.claim(target, &entries, &frame.run()?.catalog)?;
         self.events.written(&target.def, target.enforced(frame)?, row, None)?;
+        if let Some(place) = frame.input_row {
+            let unique = entries.iter().filter(|entry| entry.is_unique);
+            let keys = unique
+                .filter(|entry| entry.index != IndexId::PRIMARY || !target.def.has_hidden_key());
+            let keys = keys.filter_map(|entry| entry.pair.as_ref());
+            self.writes.supplied.extend(keys.map(|(key, _)| (key.clone(), place)));
+        }
         self.writes.insert(entries);
         Ok(())
     }

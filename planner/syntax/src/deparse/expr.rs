@@ -38,6 +38,13 @@ fn is_negative_number(expr: &Expr) -> bool {
         if matches!(unnested(expr), Expr::Value(value) if matches!(value.value, Value::Number(..))))
 }
 
+/// Whether an expression is a number, which the resolver may have put in quotes.
+fn is_number(expr: &Expr, number: i32) -> bool {
+    let literal = if let Expr::Cast { expr, .. } = expr { expr } else { expr };
+    matches!(literal, Expr::Value(written) if matches!(&written.value,
+        Value::Number(digits, _) | Value::SingleQuotedString(digits) if digits.parse() == Ok(number)))
+}
+
 fn binding(expr: &Expr) -> Binding {
     match expr {
         Expr::BinaryOp { op: Op::Or, .. } => Binding::Or,
@@ -132,6 +139,9 @@ impl Printer {
     }
 
     fn bare(&mut self, expr: &Expr) {
+        if self.standard_json(expr).is_some() {
+            return;
+        }
         match expr {
             Expr::Identifier(name) => self.lone_name(name),
             Expr::CompoundIdentifier(parts) => self.dotted(parts),
@@ -290,8 +300,7 @@ impl Printer {
                         [("[", lower_bound, i32::MIN), (":", upper_bound, i32::MAX)]
                     {
                         self.push(mark);
-                        let open = Expr::value(Value::Number(end.to_string(), false));
-                        self.exprs(bound.iter().filter(|bound| **bound != open));
+                        self.exprs(bound.iter().filter(|bound| !is_number(bound, end)));
                     }
                     self.push("]");
                 }

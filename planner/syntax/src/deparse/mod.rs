@@ -7,6 +7,7 @@
 mod calls;
 mod expr;
 mod from;
+mod json;
 mod query;
 
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType};

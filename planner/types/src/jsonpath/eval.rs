@@ -61,7 +61,22 @@ pub(super) fn pattern_of(pattern: &str, flags: &str) -> SqlResult<Arc<Pattern>> 
         [.., false, false] => 'p',
     };
     let case = if flags.contains('i') { 'i' } else { 'c' };
-    Pattern::of(&format!("(?{case}{mode}){pattern}"), Options::default())
+    let mut options = Options::default();
+    options.set(case).and(options.set(mode))?;
+    Pattern::of(pattern, options)
+}
+
+impl Json {
+    /// A string as the date or the time that it has in ISO format. Other values stay as they are.
+    ///
+    /// # Errors
+    /// `22031` for a string of another form.
+    pub fn into_moment(self) -> SqlResult<Self> {
+        match &self {
+            Self::String(text) => Moment::parse(text, None).map(Self::Moment),
+            _ => Ok(self),
+        }
+    }
 }
 
 impl Path {

@@ -77,7 +77,8 @@ impl std::fmt::Display for RowId<'_> {
 }
 
 fn read(text: &str) -> Option<Vec<u8>> {
-    let inner = text.trim().strip_prefix('(')?.strip_suffix(')')?;
+    // PostgreSQL ignores what is around the brackets, and DuckDB sends quotes there.
+    let inner = text.split_once('(')?.1.split_once(')')?.0;
     let (first, second) = inner.split_once(',').map_or((inner, None), |(a, b)| (a, Some(b)));
     if !first.starts_with("\\x") {
         // PostgreSQL also reads a page as a signed number.
@@ -125,6 +126,7 @@ mod tests {
         for text in ["(0,0)", "(0,1)", "(0,2)", "(4294967295,65535)", r"(\x0a1b)", r"(\x0a1b,77)"] {
             assert_eq!(RowId::of(&parse(text).unwrap()).to_string(), text);
         }
+        assert_eq!(parse("'(0,2)'"), parse("(0,2)"));
         for text in ["(1)", "(1,65536)", "(4294967296,1)", r"(\x)", r"(\x0a,)", r"(\xfe00000000)"] {
             assert!(parse(text).is_err(), "{text}");
         }

@@ -122,7 +122,12 @@ impl Precision {
     pub(super) fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
         let list = text.trim_ascii().strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let list = list.ok_or_else(|| super::wrong(self.ty(), text))?.trim_ascii();
-        let all = list.split(',').filter(|_| !list.is_empty()).map(parse_float4);
+        // As in pgvector, a number that is too small is 0.
+        let number = |text: &str| {
+            let zero = || text.trim_ascii().parse().ok().filter(|small: &f32| *small == 0.0);
+            parse_float4(text).or_else(|error| zero().ok_or(error))
+        };
+        let all = list.split(',').filter(|_| !list.is_empty()).map(number);
         self.pack(&all.collect::<SqlResult<Vec<_>>>()?)
     }
 
