@@ -16,7 +16,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result as DfResult};
 
 /// Bytes that the copies of the widest row may have in one batch.
-const BATCH_BYTES_MAX: usize = 64 << 20;
+pub const BATCH_BYTES_MAX: usize = 64 << 20;
 
 /// The batches of a sort that must fit into the query's memory.
 const SORT_BATCHES: usize = 16;
@@ -68,17 +68,15 @@ impl BatchRows {
             Consumer::Sort => BATCH_BYTES_MAX.min(memory / SORT_BATCHES),
             Consumer::Join => BATCH_BYTES_MAX,
         };
-        let width_of = |column: &ArrayRef| {
-            let lengths = (0..column.len()).map(lengths(column)?);
-            match consumer {
-                Consumer::Join => lengths.max(),
-                // A short batch says little about those that the sort will make.
-                Consumer::Sort => {
-                    Some(lengths.sum::<usize>() / column.len().max(self.current.min(64)))
-                }
-            }
+        // A short batch says little about those that the sort will make.
+        let average = |column: &ArrayRef| {
+            let bytes: usize = (0..column.len()).map(lengths(column)?).sum();
+            Some(bytes / column.len().max(self.current.min(64)))
         };
-        let width: usize = batch.columns().iter().filter_map(width_of).sum();
+        let width = match consumer {
+            Consumer::Join => widest_row(batch),
+            Consumer::Sort => batch.columns().iter().filter_map(average).sum(),
+        };
         if width.saturating_mul(self.current) <= bytes_max {
             return Ok(());
         }
@@ -91,7 +89,19 @@ impl BatchRows {
     }
 }
 
-/// The bytes that a copy of each row takes; `None` if they are fixed, or shared by the copies.
+/// The bytes that a copy of a row takes at most, apart from values of a fixed size.
+pub fn widest_row(batch: &RecordBatch) -> usize {
+    let longest = |column: &ArrayRef| (0..column.len()).map(lengths(column)?).max();
+    batch.columns().iter().filter_map(longest).sum()
+}
+
+/// The bytes that a copy of each row takes, apart from values of a fixed size.
+pub fn row_widths(batch: &RecordBatch) -> Vec<usize> {
+    let columns: Vec<_> = batch.columns().iter().filter_map(|column| lengths(column)).collect();
+    (0..batch.num_rows()).map(|row| columns.iter().map(|length| length(row)).sum()).collect()
+}
+
+/// The bytes that a copy of each value takes; `None` if they are fixed, or shared by the copies.
 fn lengths(column: &dyn Array) -> Option<impl Fn(usize) -> usize> {
     fn length<O: OffsetSizeTrait>(offsets: &[O], row: usize) -> usize {
         (offsets[row + 1] - offsets[row]).as_usize()

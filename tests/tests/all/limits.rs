@@ -133,6 +133,31 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
     assert!(peak < 2 << 30, "the node took {peak} bytes");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_that_meets_a_large_value_after_its_first_rows_keeps_to_its_memory() {
+    let _permit = permit::busy().await;
+    let (cluster, client) = node(256 << 20).await;
+    let tables = "CREATE TABLE page (id int PRIMARY KEY, owner int, body text);
+        INSERT INTO page SELECT g, g, 'x' FROM generate_series(1, 100000) g;
+        INSERT INTO page VALUES (100001, 0, repeat('x', 250000));
+        CREATE TABLE reader (id int PRIMARY KEY, owner int);
+        INSERT INTO reader SELECT g, CASE WHEN g < 30000 THEN g ELSE 0 END
+        FROM generate_series(0, 38000) g;
+        ANALYZE; SET max_parallel_workers_per_gather = 0";
+    client.batch_execute(tables).await.expect("made");
+    let joined = |key: &str| {
+        format!("SELECT length(body || r.id) FROM page p JOIN reader r ON r.{key} = p.owner")
+    };
+    assert_eq!(client.query(&joined("id"), &[]).await.expect("it is copied once").len(), 38_001);
+    // Whether the value arrives in time for smaller batches depends on the order of the scan.
+    match client.query(&joined("owner"), &[]).await {
+        Ok(rows) => assert_eq!(rows.len(), 38_001),
+        Err(error) => assert_eq!(sqlstate(&error), "53200"),
+    }
+    let peak = cluster::peak_resident_bytes(cluster.pid(0));
+    assert!(peak < 3 << 29, "the node took {peak} bytes");
+}
+
 /// `WITH` queries of which each reads the one before as `@`.
 fn chain(first: &str, next: &str, length: usize) -> String {
     let link = |i: usize| format!(", c{} AS ({})", i + 1, next.replace('@', &format!("c{i}")));

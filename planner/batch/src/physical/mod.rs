@@ -10,6 +10,7 @@
 mod aggregate;
 pub mod expr;
 mod join;
+mod repeats;
 pub mod streams;
 mod turns;
 
