@@ -52,7 +52,12 @@ impl Sampler {
             ScanRequest { program: Some(self.reader.program()), ..ScanRequest::all(span) };
         let page = txn.scan(request).await?;
         let batch = self.reader.page(&page)?;
-        (self.rows_read, self.pages) = (self.rows_read + page.rows_read, self.pages + 1);
+        // The transaction's own rows are not counted, so their sample stands for them.
+        self.rows_read += match page.rows_read {
+            0 => (batch.num_rows() as u64) << halvings,
+            stored => stored,
+        };
+        self.pages += 1;
         self.left.resume(page.resume);
         let row = |row| {
             batch.columns().iter().map(|column| values::cell(column, row).map(owned)).collect()

@@ -1,6 +1,6 @@
 //! The errors and notices that several kinds of objects have in common.
 
-use quorate_catalog::CatalogChange;
+use quorate_catalog::{CatalogChange, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use quorate_types::text::cut_name;
@@ -62,4 +62,23 @@ pub fn under_way(table: &QualifiedName) -> SqlError {
 /// The notice of `DROP … IF EXISTS` for a trigger or a policy that a relation lacks.
 pub(crate) fn not_on_relation(kind: &str, name: &str, relation: &QualifiedName) -> String {
     format!("{kind} \"{name}\" for relation \"{relation}\" does not exist, skipping")
+}
+
+/// The place of a column that a statement names.
+pub(crate) fn expect_column(table: &TableDef, name: &str) -> SqlResult<usize> {
+    table.columns.iter().position(|c| !c.hidden && c.name == name).ok_or_else(|| {
+        let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+    })
+}
+
+pub(crate) fn no_inherit(table: &QualifiedName) -> SqlError {
+    let name = table.local();
+    let message = format!("cannot add NO INHERIT constraint to partitioned table \"{name}\"");
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+pub(crate) fn second_primary_key(table: &QualifiedName) -> SqlError {
+    let message = format!("multiple primary keys for table \"{table}\" are not allowed");
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }

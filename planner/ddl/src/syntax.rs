@@ -90,7 +90,7 @@ pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>>
     if let DdlOp::Table(TableOp::Create { name, partitioning: Some(_), .. }) = &op
         && is_uninherited
     {
-        return Err(tables::refusals::no_inherit(name));
+        return Err(crate::messages::no_inherit(name));
     }
     op.identity_options().into_iter().zip(identities).for_each(|(options, given)| *options = given);
     if let DdlOp::Table(TableOp::Create { likes: taken, exclusions, options, .. }) = &mut op {

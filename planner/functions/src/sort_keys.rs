@@ -82,6 +82,6 @@ pub(crate) fn define(all: &mut Registry) {
     all.rule(JSONB_KEY, types, |call, v| {
         let order = Collated::in_type(call.types[1]);
         let order = order.ok_or_else(|| SqlError::internal("a text without a collation"))?;
-        json::key_under(Some(order), v[0].bytes()?).map(Datum::from)
+        json::key_under(Some(&|text| order.key(text)), v[0].bytes()?).map(Datum::from)
     });
 }

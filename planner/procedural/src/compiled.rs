@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_bind::Declared;
+use quorate_bind::is_collatable;
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::ObjectId;
 use quorate_catalog::names::Names;
@@ -130,12 +131,16 @@ fn collation_of(
         }
         _ => declared.domain.as_ref().and_then(|domain| catalog.bytewise_domain(domain)),
     };
-    // As in PostgreSQL, the collation of the arguments replaces that of a type, not of a column.
-    let is_column = matches!(variable.ty, TypeSource::Column(..) | TypeSource::Like(..));
-    match call.collation == CollationId::Default || is_column {
-        true => bytewise.map_or(CollationId::Default, CollationId::Bytewise),
-        false => call.collation,
+    match takes_collation_of(call, variable) {
+        true => call.collation,
+        false => bytewise.map_or(CollationId::Default, CollationId::Bytewise),
     }
+}
+
+/// As in PostgreSQL, the collation of the arguments replaces that of a type, not of a column.
+fn takes_collation_of(call: &RoutineCall, variable: &Variable) -> bool {
+    !matches!(variable.ty, TypeSource::Column(..) | TypeSource::Like(..))
+        && (call.collation != CollationId::Default || call.types.iter().copied().any(is_collatable))
 }
 
 impl Compiled {
@@ -160,6 +165,9 @@ impl Compiled {
                 collation_of(variable, &declaration, (&declared, &collations), call, host);
             declaration.ty = match variable.collation {
                 Some(_) => ty.uncollated(),
+                None if declaration.domain.is_some() && takes_collation_of(call, variable) => {
+                    ty.uncollated().with_collated_texts(collation.typed())
+                }
                 None => ty.with_collated_texts(collation.typed()),
             };
             declared.push(declaration);

@@ -105,7 +105,8 @@ impl RowMaker {
     /// Refuses a value that does not fit the modifier of its column. The insert would do the same,
     /// but could neither name the column nor skip the row.
     fn check_fits(&self, place: usize, value: &Datum<'_>, text: Option<&str>) -> SqlResult<()> {
-        let (from, to) = (self.columns[place].1, self.declared[place]);
+        let from = self.columns[place].1;
+        let to = self.declared[place];
         let surely_fits = match (to, text) {
             (PgType::Varchar(Some(most)) | PgType::Char(Some(most)), _) => {
                 value.length() <= most as usize

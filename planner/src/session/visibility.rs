@@ -18,13 +18,13 @@ fn is_visible(context: &Context<'_>, table: &str, oid: u32) -> Option<bool> {
         listed.map(|place| place + 1).or((schema.text("nspname") == PG_CATALOG).then_some(0))
     };
     let entry = Entry::of(context, table, oid)?;
-    let Some(own) = place(&entry) else { return Some(false) };
-    if own == 0 || !BY_NAME_ALONE.contains(&table) {
+    let Some(found) = place(&entry) else { return Some(false) };
+    if found == 0 || !BY_NAME_ALONE.contains(&table) {
         return Some(true);
     }
     let name = Datum::from(entry.text("name").to_owned());
     let namesakes = Entry::all(context, table, entry.column("name")?, &name);
-    Some(namesakes.iter().filter_map(place).all(|other| other >= own))
+    Some(namesakes.iter().filter_map(place).all(|other| other >= found))
 }
 
 /// NULL if the table has no object with the oid.

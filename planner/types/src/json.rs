@@ -1,6 +1,5 @@
 //! JSON: reading, and the forms that `jsonb` has: its text, and bytes that order as its values do.
 
-use crate::collation::Collated;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::numeric::Numeric;
 use crate::watchdog;
@@ -393,11 +392,11 @@ impl Json {
     }
 
     /// Appends bytes that order as PostgreSQL orders `jsonb`.
-    fn write_key(&self, outermost: bool, order: Option<Collated>, out: &mut Vec<u8>) {
+    fn write_key(&self, outermost: bool, order: Option<KeyOf<'_>>, out: &mut Vec<u8>) {
         let bytes = |text: &str, out: &mut Vec<u8>| {
             // No text of `jsonb` has a zero byte.
             match order {
-                Some(order) => out.extend(order.key(text.as_bytes()).into_iter().chain([0])),
+                Some(order) => out.extend(order(text.as_bytes()).into_iter().chain([0])),
                 None => out.extend(text.bytes().chain([0])),
             }
         };
@@ -436,8 +435,11 @@ pub fn key(text: &[u8]) -> SqlResult<Vec<u8>> {
     key_under(None, text)
 }
 
-/// The same, with its strings in the order of a collation.
-pub fn key_under(order: Option<Collated>, text: &[u8]) -> SqlResult<Vec<u8>> {
+/// Makes the sort key of a string.
+pub type KeyOf<'a> = &'a dyn Fn(&[u8]) -> Vec<u8>;
+
+/// Like [`key`], with the strings in the order of a collation.
+pub fn key_under(order: Option<KeyOf<'_>>, text: &[u8]) -> SqlResult<Vec<u8>> {
     let mut out = Vec::new();
     parse(string(text)?)?.value.write_key(true, order, &mut out);
     Ok(out)

@@ -17,14 +17,16 @@ pub const SETUP: &str = r#"
     INSERT INTO word SELECT n, w, w, w, w, w, w, w, w, w, ARRAY[w], ROW(w, w)::pair
         FROM unnest('{Zoe,adam,Ärt,ilk,IŞIK,Éa,éb,straße,B}'::text[]) WITH ORDINALITY u(w, n);
     CREATE VIEW words AS SELECT * FROM word;
-    CREATE TABLE copied AS SELECT id, raw || '' AS raw, string_to_array(turkish, ',') list FROM word;
+    CREATE TABLE copied AS
+        SELECT id, raw || '' AS raw, string_to_array(turkish, ',') list FROM word;
     CREATE FUNCTION same(text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT $1';
     CREATE FUNCTION kept(text) RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN $1; END';
     CREATE FUNCTION listed(text) RETURNS text[] LANGUAGE plpgsql AS 'BEGIN RETURN ARRAY[$1]; END';
     CREATE FUNCTION once(text) RETURNS SETOF text LANGUAGE sql AS 'SELECT $1';
     CREATE FUNCTION all_words() RETURNS SETOF word LANGUAGE sql AS 'SELECT * FROM word';
     CREATE FUNCTION word_of(int) RETURNS word LANGUAGE sql AS 'SELECT * FROM word WHERE id = $1';
-    CREATE FUNCTION key_of(int) RETURNS raw_key LANGUAGE sql AS 'SELECT keyed FROM word WHERE id = $1';
+    CREATE FUNCTION key_of(int) RETURNS raw_key LANGUAGE sql
+        AS 'SELECT keyed FROM word WHERE id = $1';
     CREATE FUNCTION inlined(text) RETURNS text LANGUAGE sql AS $$SELECT upper($1) || ($1 < 'a')$$;
     CREATE FUNCTION declared(given text) RETURNS text LANGUAGE plpgsql AS $$
         DECLARE copy text := given; raw text COLLATE "C" := given; typed word.raw%TYPE := given;
@@ -133,7 +135,8 @@ const QUESTIONS: [&str; 6] = [
     "SELECT ? < 'a', ? BETWEEN 'A' AND 'a', ? < ANY (ARRAY['a']), 'a' > ALL (ARRAY[?]), \
      (?, 1) < ('a', 1), least(?, 'a')::text FROM word w ORDER BY w.id",
     "SELECT upper(?), lower(?), initcap(?), ? ILIKE 'i%', ? ILIKE 'é%' FROM word w ORDER BY w.id",
-    r"SELECT ? ~* '^é', ? ~ '^\w+\s*$', regexp_replace(?, '\m', '.', 'g') FROM word w ORDER BY w.id",
+    r"SELECT ? ~* '^é', ? ~ '^\w+\s*$', regexp_replace(?, '\m', '.', 'g')
+      FROM word w ORDER BY w.id",
     "SELECT min(x), string_agg(DISTINCT x, ' ') FROM (SELECT ?::text x FROM word w) s",
     "SELECT inlined(?), declared(?) FROM word w ORDER BY w.id",
 ];

@@ -12,7 +12,7 @@ use super::Binder;
 use crate::tree::{Expr, Input, Kind, Scope};
 
 /// Whether the values of a type are texts or arrays of texts.
-pub(super) fn is_collatable(ty: PgType) -> bool {
+pub fn is_collatable(ty: PgType) -> bool {
     is_text(element_of(ty).unwrap_or(ty))
 }
 

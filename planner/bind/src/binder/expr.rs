@@ -398,6 +398,9 @@ impl Binder<'_> {
                 _ => self.expr(item)?,
             });
         }
+        if target.is_none() {
+            items.iter().try_for_each(|item| refuse_vector(item.ty))?;
+        }
         let is_nested = items.iter().any(|item| element_of(item.ty).is_some());
         if let Some(ty) = if is_nested { target } else { element } {
             let cast = |item| self.cast(item, ty.without_modifier());
@@ -439,6 +442,7 @@ impl Binder<'_> {
         };
         let mut ty = value.ty;
         if kind == SubqueryKind::Array {
+            refuse_vector(ty)?;
             let bare = ty.without_modifier();
             value = self.convert(value, bare, false)?;
             ty = if element_of(bare).is_some() {
@@ -448,6 +452,16 @@ impl Binder<'_> {
             };
         }
         Ok(Expr::new(Kind::Subquery(Box::new(Subquery { kind, rel, value })), ty, Vec::new()))
+    }
+}
+
+/// `int2vector` and `oidvector` are arrays themselves, and no type holds several of them.
+fn refuse_vector(element: PgType) -> SqlResult<()> {
+    match element {
+        PgType::Array(of) if of.is_vector() => {
+            Err(SqlError::unsupported(format_args!("an array of type {}", element.typname())))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -68,6 +68,7 @@ use std::sync::Arc;
 
 use access::{Access, Reader};
 pub use calls::has_function;
+pub use derivation::is_collatable;
 pub(crate) use inlining::Inputs;
 pub(crate) use items::{At, Source};
 use items::{Level, Named, Output};

@@ -401,7 +401,7 @@ impl Binder<'_> {
     ) -> SqlResult<Writing> {
         let Some(list) = list else { return Ok((modify, Vec::new())) };
         let def = &modify.table;
-        let access = self.unread_access(modify.table.id);
+        let access = self.unread_access(def.id);
         let [old, new] =
             [&modify.old, &modify.new].map(|row| self.table_item(def, row, Some(access), u32::MAX));
         // A row that an `INSERT` or a `DELETE` lacks is NULL as a whole, and its key is never NULL.
@@ -450,7 +450,6 @@ impl Binder<'_> {
             items[0].version = has_leaf.then(|| system(super::versions::NAME, stamp));
         }
         items[0].system.extend(xmax);
-
         if modify.command == Command::Merge {
             // `*` shows the source first.
             items.rotate_left(1);
@@ -475,11 +474,9 @@ impl Binder<'_> {
         for (output, value) in outputs.iter_mut().zip(&values) {
             // Readers of the result see it in the declared type.
             let col = self.column_for(&output.name, &output.expr);
-            self.columns[col.index()].ty = self.declared_type(&output.expr);
-            debug_assert_eq!(
-                value.ty.without_modifier(),
-                self.columns[col.index()].ty.without_modifier()
-            );
+            let declared = self.declared_type(&output.expr);
+            debug_assert_eq!(value.ty.without_modifier(), declared.without_modifier());
+            self.columns[col.index()].ty = declared;
             output.expr = self.column(col);
         }
         modify.returning = Some(values);

@@ -16,7 +16,7 @@ use super::sharing::{operand_for, share};
 use crate::tree::{AggregateCall, Col, CompareOp, Expr, Kind, Op, Rel, Subquery, SubqueryKind};
 
 /// Whether a value is the `ctid` of a table. Its arguments are the key and the version.
-pub(super) fn is_ctid(value: &Expr) -> bool {
+fn is_ctid(value: &Expr) -> bool {
     value.calls(CTID)
 }
 

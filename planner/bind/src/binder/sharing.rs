@@ -1,9 +1,9 @@
 //! Values that an expression reads several times.
 
+use quorate_functions::row_ids::CTID;
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 
-use super::row_ids::is_ctid;
 use crate::tree::{Expr, Kind, Scope};
 
 /// Builds an expression that reads some values several times, and evaluates each once.
@@ -55,7 +55,7 @@ fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
 /// Adds a value to the arguments of a construct, and returns the operand that reads it. A
 /// collation around the value moves to the operand, and a `ctid` is passed as its two parts.
 pub(super) fn operand_for(mut value: Expr, args: &mut Vec<Expr>) -> Expr {
-    if matches!(value.kind, Kind::Collate(_)) || is_ctid(&value) {
+    if matches!(value.kind, Kind::Collate(_)) || value.calls(CTID) {
         value.args.iter_mut().for_each(|part| *part = operand_for(std::mem::take(part), args));
         return value;
     }

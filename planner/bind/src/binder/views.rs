@@ -124,8 +124,8 @@ impl Binder<'_> {
     /// applies to inserts alone.
     pub(super) fn lacks_default_in_view(&self, def: &TableDef, column: &ColumnDef) -> bool {
         let view = self.context.catalog.view_by_id(def.id);
-        let own = view.and_then(|view| view.columns.iter().find(|own| own.id == column.id));
-        own.is_some_and(|own| own.default.is_none()) && column.domain.is_none()
+        let shown = view.and_then(|view| view.columns.iter().find(|of| of.id == column.id));
+        shown.is_some_and(|shown| shown.default.is_none()) && column.domain.is_none()
     }
 
     /// Opens the rows of a view for a command.

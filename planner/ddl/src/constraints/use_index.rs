@@ -50,11 +50,11 @@ impl UseIndex {
             return unfit(format!("index \"{}\" contains expressions", self.index));
         }
         let is_special = |part: &IndexColumn| {
-            let own = table.column(part.column).and_then(|of| of.recorded.collation.as_ref());
+            let declared = table.column(part.column).and_then(|of| of.recorded.collation.as_ref());
             part.descending
                 || part.nulls_first == Some(true)
                 || part.class.as_ref().is_some_and(|class| class.contains("_pattern_ops"))
-                || part.collation.as_ref().is_some_and(|collation| Some(collation) != own)
+                || part.collation.as_ref().is_some_and(|collation| Some(collation) != declared)
         };
         if let Some(place) = index.columns.iter().position(is_special) {
             return unfit(format!(

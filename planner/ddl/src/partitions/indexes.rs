@@ -49,7 +49,7 @@ fn are_alike(
         let mut pairs = texts(table, index).into_iter().zip(texts(parent, original));
         index.columns.len() == original.columns.len()
             && index.predicate.is_some() == original.predicate.is_some()
-            && pairs.all(|(own, wanted)| build.means_alike(table, &own, &wanted))
+            && pairs.all(|(present, wanted)| build.means_alike(table, &present, &wanted))
     };
     is_copy_of((table, index), (parent, original))
         || kind(table, index) == kind(parent, original) && (is_recorded || has_same_parts())

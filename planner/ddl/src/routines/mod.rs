@@ -65,7 +65,7 @@ pub struct NewRoutine {
     pub properties: Vec<Property>,
     /// The clauses of `CREATE AGGREGATE`.
     pub aggregate: Option<Box<NewAggregate>>,
-    /// Those for moving frames.
+    /// The clauses for moving frames.
     pub moving: Option<Box<moving::Moving>>,
 }
 

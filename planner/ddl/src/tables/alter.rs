@@ -23,13 +23,13 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{DIGITS_MAX, PgType};
 
 use super::change::{column_def, count_by};
+use super::identity::{add_identity, drop_identity, set_identity};
 use super::{Alteration, NewColumn, NewSequence, stored_key};
 use crate::constraints::exclusions::refuse_change_of_excluded;
 use crate::constraints::foreign_keys::{self, NewForeignKey};
 use crate::constraints::{NewCheck, NewKey};
 use crate::indexes::change::add_constraint;
-use crate::messages::{short_name, under_way};
-use crate::subjects::Subject;
+use crate::messages::{expect_column, short_name, under_way};
 use crate::triggers::change::{drop_triggers_of, rename_in_triggers, trigger_reads};
 use crate::types::reshaping;
 use crate::{partitions, schemas, sequences};
@@ -185,13 +185,6 @@ fn new_not_nulls(before: &TableDef, now: &TableDef) -> Vec<ColumnId> {
             || (before.column(column.id).is_none() && !column.nullable && column.missing.is_none())
     };
     now.columns.iter().filter(is_new).map(|column| column.id).collect()
-}
-
-pub(super) fn expect_column(table: &TableDef, name: &str) -> SqlResult<usize> {
-    table.columns.iter().position(|c| !c.hidden && c.name == name).ok_or_else(|| {
-        let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-    })
 }
 
 fn no_constraint(table: &TableDef, name: &str) -> SqlError {
@@ -372,31 +365,6 @@ fn invalidate(table: &mut TableDef, name: &str) -> SqlResult<()> {
     Ok(())
 }
 
-fn add_identity(
-    catalog: &CatalogSnapshot,
-    table: &mut TableDef,
-    column: &str,
-    sequence: &NewSequence,
-    id: ObjectId,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let found = &table.columns[expect_column(table, column)?];
-    let refused = |why: &str| {
-        let message = format!("column \"{column}\" of relation \"{}\" {why}", table.name);
-        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
-    };
-    if found.nullable {
-        return refused("must be declared NOT NULL before identity can be added");
-    }
-    if found.identity.is_some() {
-        return refused("is already an identity column");
-    }
-    if found.default.is_some() {
-        return refused("already has a default value");
-    }
-    count_by(catalog, table, column, sequence, id, change)
-}
-
 fn set_deferral(table: &mut TableDef, name: &str, deferred: Option<bool>) -> SqlResult<()> {
     if let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) {
         (key.deferrable, key.deferred) = (deferred.is_some(), deferred == Some(true));
@@ -407,58 +375,6 @@ fn set_deferral(table: &mut TableDef, name: &str, deferred: Option<bool>) -> Sql
     }
     let message = format!("constraint \"{name}\" is not a foreign key constraint");
     Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
-}
-
-fn no_identity(table: &TableDef, name: &str) -> SqlError {
-    let of = &table.name;
-    let message = format!("column \"{name}\" of relation \"{of}\" is not an identity column");
-    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-}
-
-fn set_identity(
-    catalog: &CatalogSnapshot,
-    table: &mut TableDef,
-    name: &str,
-    new: &NewSequence,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let at = expect_column(table, name)?;
-    let always = table.columns[at].identity.ok_or_else(|| no_identity(table, name))?;
-    table.columns[at].identity = new.identity.or(Some(always));
-    let def = sequences::change::owned(catalog, table.id, Some(table.columns[at].id)).next();
-    let def = def.ok_or_else(|| SqlError::unsupported("altering an identity as it is added"))?;
-    sequences::change::alter(
-        catalog,
-        Subject::named(catalog, &def.name),
-        false,
-        &new.options,
-        change,
-    )
-}
-
-fn drop_identity(
-    catalog: &CatalogSnapshot,
-    table: &mut TableDef,
-    name: &str,
-    if_exists: bool,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let at = expect_column(table, name)?;
-    if table.columns[at].identity.take().is_none() {
-        let error = no_identity(table, name);
-        if !if_exists {
-            return Err(error);
-        }
-        let message = format!("{}, skipping", error.message);
-        let skipped = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
-        change.notices.push(skipped);
-        return Ok(());
-    }
-    table.columns[at].default = None;
-    for def in sequences::change::owned(catalog, table.id, Some(table.columns[at].id)) {
-        sequences::change::forget(def, change);
-    }
-    Ok(())
 }
 
 /// The index that was just added has no entries yet.

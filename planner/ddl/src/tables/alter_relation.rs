@@ -8,7 +8,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::{Alteration, alter};
-use crate::messages::{exists, missing, short_name};
+use crate::messages::{exists, expect_column, missing, short_name};
 use crate::subjects::Subject;
 use crate::{partitions, sequences};
 
@@ -74,7 +74,7 @@ fn set_defaults(
     let mut view = view.clone();
     for alteration in alterations {
         if let Alteration::SetDefault(column, default) = alteration {
-            view.columns[alter::expect_column(&table, column)?].default.clone_from(default);
+            view.columns[expect_column(&table, column)?].default.clone_from(default);
         }
     }
     change.writes.push(codec::put_view(&view)?);

@@ -11,9 +11,9 @@ use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::refusals::second_primary_key;
 use super::{NewColumn, NewSequence};
 use crate::constraints::NewKey;
+use crate::messages::second_primary_key;
 use crate::sequences::SequenceOptions;
 use crate::sequences::change::owned;
 

@@ -8,6 +8,7 @@ pub mod buckets;
 pub mod change;
 pub mod copying;
 pub(crate) mod definitions;
+mod identity;
 pub(crate) mod like;
 mod names;
 pub mod options;

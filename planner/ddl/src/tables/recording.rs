@@ -8,9 +8,9 @@ use quorate_catalog::tables::recorded::{RecordedIndex, ReplicaIdentity};
 use quorate_catalog::{IndexDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use super::alter::expect_column;
 use super::options;
 use super::parameters::{fits_column, fits_table, unrecognized};
+use crate::messages::expect_column;
 use crate::sequences;
 
 /// The greatest statistics target.

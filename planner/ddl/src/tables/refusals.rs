@@ -12,19 +12,12 @@ use super::recording::Recording;
 use super::{Alteration, TableOp};
 use crate::bind::Build;
 use crate::indexes::{IndexOp, NewIndex};
+use crate::messages::no_inherit;
 use crate::partitions::{indexes, inherited};
 use crate::statement::DdlOp;
 
 fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
-}
-
-pub(crate) fn no_inherit(table: &QualifiedName) -> SqlError {
-    invalid(format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", table.local()))
-}
-
-pub(super) fn second_primary_key(table: &QualifiedName) -> SqlError {
-    invalid(format!("multiple primary keys for table \"{table}\" are not allowed"))
 }
 
 impl DdlOp {

@@ -16,11 +16,11 @@ use sqlparser::ast::{self, ColumnOption, DataType, GeneratedAs, TableConstraint}
 
 use super::like::{Including, Like};
 use super::options::{OnCommit, TableOptions, table_options};
-use super::refusals::second_primary_key;
 use super::{NewColumn, NewSequence, TableOp};
 use crate::constraints::foreign_keys::NewForeignKey;
 use crate::constraints::syntax::{foreign_key, new_check, primary_key, unique_key};
 use crate::constraints::{NewCheck, NewKey};
+use crate::messages::second_primary_key;
 use crate::partitions::syntax::{bound_of, partitioning};
 use crate::statement::DdlOp;
 

@@ -66,7 +66,7 @@ pub(crate) fn check_attached(
     parent: &TableDef,
 ) -> SqlResult<()> {
     for (_, TriggerDef { name, .. }) in catalog.row_triggers(parent) {
-        if table.rules.triggers.iter().any(|own| own.name == *name) {
+        if table.rules.triggers.iter().any(|trigger| trigger.name == *name) {
             return duplicate(name, table, "already exists");
         }
         if let Some(below) = defining(catalog, table, name).first() {

@@ -41,8 +41,9 @@ fn is_negative_number(expr: &Expr) -> bool {
 /// Whether an expression is a number, which the resolver may have put in quotes.
 fn is_number(expr: &Expr, number: i32) -> bool {
     let literal = if let Expr::Cast { expr, .. } = expr { expr } else { expr };
-    matches!(literal, Expr::Value(written) if matches!(&written.value,
-        Value::Number(digits, _) | Value::SingleQuotedString(digits) if digits.parse() == Ok(number)))
+    let Expr::Value(written) = literal else { return false };
+    matches!(&written.value,
+        Value::Number(text, _) | Value::SingleQuotedString(text) if text.parse() == Ok(number))
 }
 
 fn binding(expr: &Expr) -> Binding {

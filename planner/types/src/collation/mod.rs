@@ -4,6 +4,7 @@
 //! keys follows it. Clients see the plain type.
 
 mod ascii;
+mod bytewise;
 mod case;
 mod derived;
 
@@ -18,8 +19,9 @@ use icu_collator::{CollationKeySink, Collator, CollatorBorrowed, CollatorPrefere
 use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use self::bytewise::Bytewise;
 pub use self::case::{Case, CaseRules};
-pub use self::derived::{Bytewise, CollationId, Derived, Origin};
+pub use self::derived::{CollationId, Derived, Origin};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::put_bytes;
 use crate::simple::Record;
@@ -326,7 +328,7 @@ impl Collated {
 
     /// Bytes that are in the order of the collation. A deterministic one ends them with a zero byte
     /// and the text. ICU's part has no zero byte.
-    pub(crate) fn key(self, text: &[u8]) -> Vec<u8> {
+    pub fn key(self, text: &[u8]) -> Vec<u8> {
         let entry = self.entry();
         let text = &*entry.significant(text);
         let mut key = Vec::with_capacity(text.len().min(1024) * 3 + 8);
