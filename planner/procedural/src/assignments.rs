@@ -73,6 +73,8 @@ impl Activation {
     pub async fn assign(&mut self, target: &Target, value: QueryId) -> SqlResult<()> {
         let compiled = Arc::clone(&self.compiled);
         let wanted = Some(&compiled.declared[target.variable]).filter(|_| target.path.is_empty());
+        // The value's own type tells whether its fields must be checked.
+        let wanted = wanted.filter(|_| compiled.domain_fields[target.variable].is_empty());
         let value = self.evaluate(value, wanted).await?;
         self.store(target, value).await
     }
@@ -87,13 +89,21 @@ impl Activation {
         }
     }
 
-    /// Checks the fields of a variable's new row against their domains.
-    async fn check_fields(&mut self, variable: VariableId, row: &Value) -> SqlResult<()> {
+    /// Checks the fields of a variable's new row against their domains. An outer join may have put
+    /// NULL into a table's column, which passes as in PostgreSQL.
+    async fn check_fields(
+        &mut self,
+        variable: VariableId,
+        row: &Value,
+        of: &[OutColumn],
+    ) -> SqlResult<()> {
         let Content::Fields(values) = &row.content else { return Ok(()) };
         let compiled = Arc::clone(&self.compiled);
         for (place, field) in &compiled.domain_fields[variable] {
             let value = values.get(*place).cloned().unwrap_or(Datum::Null);
-            Box::pin(self.converted((value, field.ty), field)).await?;
+            if !value.is_null() || of.get(*place).is_none_or(|column| column.table_oid == 0) {
+                Box::pin(self.converted((value, field.ty), field)).await?;
+            }
         }
         Ok(())
     }
@@ -172,7 +182,9 @@ impl Activation {
                 ));
             }
         };
-        self.check_fields(*variable, &new).await?;
+        if from != declared.ty {
+            self.check_fields(*variable, &new, &[]).await?;
+        }
         self.put(*variable, new)
     }
 
@@ -250,14 +262,18 @@ impl Activation {
         match self.row_target(targets) {
             Some((variable, row)) => {
                 let row = row.map_or_else(|| record_of(of), Ok)?;
+                let is_missing = values.is_empty();
                 let content = Content::Fields(self.fields(values, row).await?);
                 let value = Value { ty: row.ty(), content };
+                if is_missing {
+                    return self.put(variable, value);
+                }
                 let compiled = Arc::clone(&self.compiled);
                 let declared = &compiled.declared[variable];
                 if declared.domain.is_some() {
                     Box::pin(self.converted((value.datum(None)?, value.ty), declared)).await?;
                 }
-                self.check_fields(variable, &value).await?;
+                self.check_fields(variable, &value, of).await?;
                 self.put(variable, value)
             }
             None => self.store_each(targets, values).await,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_bind::tree::{Body, Calls, OutColumn};
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::roles::privileges::Need;
-use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, TableDef};
 use quorate_commands::copy::options::CopyOptions;
 use quorate_commands::copy::{Copy, Of};
 use quorate_functions::cast::keeps_value;
@@ -83,9 +83,13 @@ impl Planner {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
             let (mut bound, columns) =
                 binder.copy_from(table, columns, copy.condition.as_deref())?;
-            // A trigger has run for a row before its domains are checked.
+            // A trigger has run for a row before its domains are checked, and a default or a
+            // generated value that violates its domain is no fault of the input.
+            let is_read = |column: &ColumnDef| columns.iter().any(|read| read.id == column.id);
+            let mut with_domain = table.visible_columns().filter(|column| column.domain.is_some());
+            let may_skip = !bound.calls.may_write && with_domain.all(is_read);
             if let Body::Modify(modify) = &mut bound.body {
-                modify.skips_domain_failures = copy.options.skips_errors && !bound.calls.may_write;
+                modify.skips_domain_failures = copy.options.skips_errors && may_skip;
             }
             let calls = Vec::from_iter(bound.needs.iter().filter(|need| need.is_call()).cloned());
             let is_volatile =

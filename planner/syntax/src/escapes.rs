@@ -1,4 +1,5 @@
-//! Escape strings that sqlparser cannot read: those with bytes above 127, as `E'\xe2\x82\xac'`.
+//! Escape strings that sqlparser cannot read: those with bytes above 127, as `E'\xe2\x82\xac'`,
+//! or with surrogate pairs.
 
 use quorate_types::watchdog;
 use sqlparser::tokenizer::TokenizerError;
@@ -56,17 +57,36 @@ fn escape(text: &[u8], value: &mut Vec<u8>) -> Option<usize> {
             let (code, count) = number(text, 8, 3);
             (code as u8, count)
         }
-        letter @ (b'u' | b'U') => {
-            let width = if letter == b'u' { 4 } else { 8 };
-            let (code, count) = number(&text[1..], 16, width);
-            let character = char::from_u32(code).filter(|_| count == width)?;
+        b'u' | b'U' => {
+            let (character, length) = character(text)?;
             value.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-            return Some(width + 1);
+            return Some(length);
         }
         other => (other, 1),
     };
     value.push(byte);
     Some(length)
+}
+
+/// The character of a Unicode escape or of a surrogate pair of them, and the length.
+fn character(text: &[u8]) -> Option<(char, usize)> {
+    let (first, length) = code_point(text)?;
+    if let Some(character) = char::from_u32(first) {
+        return Some((character, length));
+    }
+    let (second, more) = code_point(text[length..].strip_prefix(b"\\")?)?;
+    let pair = [u16::try_from(first).ok()?, u16::try_from(second).ok()?];
+    Some((char::decode_utf16(pair).next()?.ok()?, length + 1 + more))
+}
+
+fn code_point(text: &[u8]) -> Option<(u32, usize)> {
+    let width = match text.first()? {
+        b'u' => 4,
+        b'U' => 8,
+        _ => return None,
+    };
+    let (code, count) = number(&text[1..], 16, width);
+    (count == width).then_some((code, width + 1))
 }
 
 /// The value and the count of the digits that a text begins with.

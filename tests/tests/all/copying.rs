@@ -221,4 +221,10 @@ async fn a_value_that_does_not_fit_is_named_or_skipped() {
     let file = vec![String::from("1,äöü,99.9\n2,long,1\n3,c,100\n0,d,1\n5,e,1\n")];
     let copied = copy(&client, "COPY t FROM STDIN (FORMAT csv, ON_ERROR ignore)", file).await;
     assert_eq!(copied.expect("copied"), 2);
+
+    let wrong_default = "CREATE TABLE u (id int, amount positive DEFAULT 0)";
+    client.batch_execute(wrong_default).await.expect("made");
+    let copied =
+        copy(&client, "COPY u (id) FROM STDIN (ON_ERROR ignore)", vec!["1\n".into()]).await;
+    assert_eq!(sqlstate(&copied.expect_err("the input is not at fault")), "23514");
 }

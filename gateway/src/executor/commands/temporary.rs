@@ -60,6 +60,8 @@ impl Executor {
                 }
                 // Such a transaction has written nothing.
                 OnCommit::DeleteRows if self.txn.is_historical() => {}
+                // Each partition has its own action.
+                OnCommit::DeleteRows if table.partitioning.is_some() => {}
                 OnCommit::DeleteRows if self.needs_truncation(&name) => {
                     let op = DdlOp::Table(TableOp::Truncate {
                         names: vec![name],
@@ -71,8 +73,6 @@ impl Executor {
                         self.change_temporary(part).await?;
                     }
                 }
-                // Each partition has its own action.
-                OnCommit::DeleteRows if table.partitioning.is_some() => {}
                 OnCommit::DeleteRows => {
                     let delete = format!("DELETE FROM {}", name.sql_with_schema());
                     let statement = parse(&delete)?.swap_remove(0);

@@ -1,5 +1,6 @@
 //! `GROUP BY`: the keys and grouping sets, and the check that nothing else is read above them.
 
+use quorate_functions::row_ids::CTID;
 use quorate_types::PgType;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use sqlparser::ast;
@@ -260,6 +261,10 @@ impl Binder<'_> {
         let keyed = items.iter().filter(has_key);
         let mut dependent: Cols =
             keyed.flat_map(|item| columns(item).into_iter().chain(item.presence)).collect();
+        // A comparison reads the key and the version of a `ctid` by themselves.
+        let is_in_all = |place: &usize| sets.iter().all(|set| set.contains(place));
+        let grouped = (0..keys.len()).filter(is_in_all).map(|place| &keys[place].1);
+        dependent.extend(grouped.filter(|key| key.calls(CTID)).flat_map(Expr::columns));
         for col in items.iter().flat_map(columns) {
             let sides = &self.facts[col.index()].merges;
             if !sides.is_empty()

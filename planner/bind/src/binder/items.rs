@@ -60,6 +60,8 @@ pub(super) struct Level {
     pub items: Vec<Item>,
     /// Set while a subquery in `FROM` is bound that is not `LATERAL`.
     pub is_sealed: bool,
+    /// Set while an operand of `NOT` or `OR` is bound.
+    pub is_in_inner_condition: bool,
     pub place: Place,
     pub aggregates: Vec<(Col, AggregateCall)>,
     /// The direct arguments of `rank(…) WITHIN GROUP` and its like, each with its placeholder.

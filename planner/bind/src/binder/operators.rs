@@ -93,7 +93,7 @@ impl Binder<'_> {
 
     pub(super) fn unary(&mut self, op: UnaryOperator, operand: &ast::Expr) -> SqlResult<Expr> {
         let name = match op {
-            UnaryOperator::Not => return Ok(self.condition(operand, "NOT")?.negated()),
+            UnaryOperator::Not => return Ok(self.inner_condition(operand, "NOT")?.negated()),
             UnaryOperator::Minus => "pg_neg",
             UnaryOperator::Plus => "pg_plus",
             UnaryOperator::BitwiseNot => "pg_bitnot",
@@ -117,9 +117,13 @@ impl Binder<'_> {
         right: &ast::Expr,
     ) -> SqlResult<Expr> {
         let symbol = self.symbol_of(op);
-        if matches!(op, BinaryOperator::And | BinaryOperator::Or) {
+        if *op == BinaryOperator::And {
             let both = vec![self.condition(left, &symbol)?, self.condition(right, &symbol)?];
-            return Ok(if *op == BinaryOperator::And { Expr::all(both) } else { Expr::any(both) });
+            return Ok(Expr::all(both));
+        }
+        if *op == BinaryOperator::Or {
+            let first = self.inner_condition(left, &symbol)?;
+            return Ok(Expr::any(vec![first, self.inner_condition(right, &symbol)?]));
         }
         if symbol == "<=>" {
             return self.same(left, right, true);
@@ -326,8 +330,9 @@ impl Binder<'_> {
             }
             E::InSubquery { expr, subquery, negated } => {
                 let left = self.fields_or_value(expr)?;
-                if *negated && let Some(test) = self.ctid_in_sets(&left, subquery)? {
-                    return Ok(Some(test.negated()));
+                let is_inner = *negated || self.level().is_in_inner_condition;
+                if is_inner && let Some(test) = self.ctid_in_sets(&left, subquery)? {
+                    return Ok(Some(negated_if(*negated, test)));
                 }
                 self.quantified_query(left, "=", subquery, SubqueryKind::Any, false)
                     .map(|expr| negated_if(*negated, expr))

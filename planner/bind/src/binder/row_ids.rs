@@ -5,8 +5,9 @@
 
 use quorate_functions::row_ids::{CTID, KEY, NUMBERED, VERSIONS_AGREE};
 use quorate_types::PgType;
-use quorate_types::array::array_of;
+use quorate_types::array::{PgArray, array_of};
 use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
 use quorate_types::simple::row_id::{RowId, TID};
 use sqlparser::ast;
 
@@ -131,45 +132,56 @@ impl Binder<'_> {
         &mut self,
         value: Expr,
         symbol: &str,
-        array: Expr,
+        mut array: Expr,
         is_all: bool,
     ) -> SqlResult<Expr> {
-        let no_array = array.clone().is_null();
-        let may_be_null = may_repeat(&array) && !array.calls("pg_array");
+        // An array that is NULL has no elements, but makes the result NULL, as a NULL in it does.
+        if !array.calls("pg_array") {
+            let unknown = Expr::constant(PgArray::of(vec![Datum::Null]).datum(TID)?, array.ty);
+            array = Expr::new(Kind::Coalesce, array.ty, vec![array, unknown]);
+        }
         let call = self.set_call("unnest", vec![array])?;
         let element = self.column(call.column);
         let rows = (Rel::leaf(Op::Sets(vec![call], None)), vec![element]);
-        let test = self.over_rows(vec![value], symbol, rows, SubqueryKind::Any, is_all)?;
-        // An array that is NULL has no elements, but makes the result NULL.
-        let unknown = Expr::all(vec![no_array, Expr::null(test.ty)]);
-        Ok(match (may_be_null, is_all) {
-            (false, _) => test,
-            (true, false) => Expr::any(vec![test, unknown]),
-            (true, true) => Expr::all(vec![test, unknown.negated()]),
-        })
+        self.over_rows(vec![value], symbol, rows, SubqueryKind::Any, is_all)
     }
 
-    /// `ctid IN (query)` below a `NOT`, where the planner needs plain equalities to keep the values
-    /// in a set: one of whole values, and one that finds the values without a version.
+    /// `ctid IN (query)` below a `NOT` or an `OR`, where the planner needs plain equalities to
+    /// keep the values in a set: one of whole values, and one for the values without a version.
     pub(super) fn ctid_in_sets(
         &mut self,
         left: &[Expr],
         query: &ast::Query,
     ) -> SqlResult<Option<Expr>> {
-        let [ctid] = left else { return Ok(None) };
+        if left.iter().filter(|value| is_ctid(value)).count() != 1 {
+            return Ok(None);
+        }
         let mut tests = Vec::new();
-        for value in [ctid].into_iter().chain(ctid.args.first()).filter(|_| is_ctid(ctid)) {
-            let Bound { rel, mut outputs, .. } = self.subquery(query)?;
-            if rel.is_volatile() || !matches!(&outputs[..], [only] if only.expr.ty == TID) {
+        for has_version in [true, false] {
+            let Bound { rel, outputs, .. } = self.subquery(query)?;
+            let right = Vec::from_iter(outputs.into_iter().map(|output| output.expr));
+            if rel.is_volatile() || right.len() != left.len() || !name_rows(left, &right) {
                 return Ok(None);
             }
             let mut args = Vec::new();
-            let both =
-                [operand_for(value.clone(), &mut args), self.numbered(outputs.remove(0).expr)?];
-            let value = Expr::test(Kind::Compare(CompareOp::Eq), both);
-            let subquery = Subquery { kind: SubqueryKind::Any, rel, value };
+            let mut equalities = Vec::new();
+            for (left, right) in left.iter().zip(right) {
+                let right = if is_ctid(left) { self.numbered(right)? } else { right };
+                let left = if is_ctid(left) && !has_version { &left.args[0] } else { left };
+                let both = [operand_for(left.clone(), &mut args), right];
+                equalities.push(Expr::test(Kind::Compare(CompareOp::Eq), both));
+            }
+            let subquery = Subquery { kind: SubqueryKind::Any, rel, value: Expr::all(equalities) };
             tests.push(Expr::test(Kind::Subquery(Box::new(subquery)), args));
         }
-        Ok((!tests.is_empty()).then(|| Expr::any(tests)))
+        Ok(Some(Expr::any(tests)))
+    }
+
+    /// Binds an operand of `NOT` or `OR`. The planner cannot make a join of an `IN` there.
+    pub(super) fn inner_condition(&mut self, expr: &ast::Expr, name: &str) -> SqlResult<Expr> {
+        let before = std::mem::replace(&mut self.level().is_in_inner_condition, true);
+        let bound = self.condition(expr, name);
+        self.level().is_in_inner_condition = before;
+        bound
     }
 }

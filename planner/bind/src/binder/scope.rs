@@ -16,6 +16,7 @@ impl Binder<'_> {
         bind: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
         self.levels.push(Level {
+            is_in_inner_condition: false,
             items: Vec::new(),
             is_sealed: false,
             place,

@@ -62,7 +62,8 @@ fn named_at(
         let is_trigram = is_beside_text && TRIGRAM_OPERATORS.contains(&&*token(at)?.to_string());
         return is_trigram.then_some("pg_trgm");
     };
-    let is_call = token(at + 1) == Some(&Token::LParen);
+    let is_call = token(at + 1) == Some(&Token::LParen) && !is_alias(tokens, at);
+    let has_namesake = || catalog.routines().any(|def| def.name.local() == name);
     if let Some(extension) = extensions::of_type(&name) {
         let is_declared = matches!(token(at + 1), Some(Token::SemiColon | Token::Assignment))
             && matches!(token(at.wrapping_sub(2)), Some(Token::SemiColon))
@@ -70,15 +71,32 @@ fn named_at(
         let is_cast = token(at.wrapping_sub(1)) == Some(&Token::DoubleColon)
             || token(at.wrapping_sub(3)) == Some(&Token::DoubleColon)
                 && token(at - 1) == Some(&Token::Period);
-        let is_taken = catalog.id_of_type(&QualifiedName::new(PUBLIC, &name)).is_some();
-        return ((is_call || is_cast || is_declared) && !is_taken).then_some(extension);
+        let is_qualified = token(at.wrapping_sub(1)) == Some(&Token::Period);
+        let schema = tokens.get(at.wrapping_sub(2)).filter(|_| is_qualified).and_then(word);
+        let full = QualifiedName::new(schema.as_deref().unwrap_or(PUBLIC), &name);
+        let is_named = is_cast || is_declared || is_call && !has_namesake();
+        return (is_named && catalog.id_of_type(&full).is_none()).then_some(extension);
     }
     // The functions of an extension with a type need a value of it, and have common names.
     let has_type = |extension: &&str| extensions::of_type(extension).is_some();
     let needs_none = ["text2ltree", "hamming_distance", "jaccard_distance"].contains(&&*name);
     let called = extensions::of_function(&name).filter(|of| !has_type(of) || needs_none);
-    let is_taken = || catalog.routines().any(|def| def.name.local() == name);
-    called.filter(|_| is_call && !is_taken()).or_else(|| of_view(&name))
+    called.filter(|_| is_call && !has_namesake()).or_else(|| of_view(&name))
+}
+
+/// Whether a name before a parenthesis is that of an item in `FROM` or of a `WITH` query.
+fn is_alias(tokens: &[TokenWithSpan], at: usize) -> bool {
+    let before = tokens.get(at.wrapping_sub(1));
+    let list = tokens.get(at + 2..).unwrap_or_default();
+    let names = list.iter().take_while(|part| word(part).is_some() || part.token == Token::Comma);
+    let after = &list[names.count()..];
+    let is = |place: usize, token: Token| after.get(place).is_some_and(|next| next.token == token);
+    let precedes_query = is_word(after.get(1), "as")
+        && (is(2, Token::LParen)
+            || ["materialized", "not"].iter().any(|w| is_word(after.get(2), w)));
+    let follows_item =
+        is_word(before, "as") || before.is_some_and(|before| before.token == Token::RParen);
+    is(0, Token::RParen) && (follows_item || precedes_query)
 }
 
 pub(crate) fn in_text(catalog: &CatalogSnapshot, sql: &str) -> Vec<&'static str> {

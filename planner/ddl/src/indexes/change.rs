@@ -159,7 +159,7 @@ impl NewIndex {
     pub(crate) fn empty(&self, id: IndexId, name: QualifiedName) -> IndexDef {
         let mut index = IndexDef::of(id, name, Vec::new());
         index.recorded.parameters = self.parameters.clone();
-        index.recorded.unattached = self.unattached.clone();
+        index.recorded.unattached = self.unattached.to_vec();
         index
     }
 

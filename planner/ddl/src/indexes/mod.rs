@@ -131,7 +131,7 @@ pub struct NewIndex {
     /// `ON ONLY`: do not index the partitions.
     pub only: bool,
     /// The partitions that a client's `ON ONLY` leaves out, found when the statement is planned.
-    pub unattached: Vec<ObjectId>,
+    pub unattached: Box<[ObjectId]>,
 }
 
 impl NewIndex {

@@ -97,7 +97,7 @@ pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
         },
         is_for_older_nodes: false,
         rebuilds: false,
-        unattached: Vec::new(),
+        unattached: Box::default(),
     })
 }
 

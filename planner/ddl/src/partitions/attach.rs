@@ -69,7 +69,7 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
         rebuilds: false,
         online: false,
         only: true,
-        unattached: Vec::new(),
+        unattached: Box::default(),
     }))
 }
 

@@ -3,6 +3,7 @@
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::partitions::keys::foreign_key_in;
 use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
@@ -48,7 +49,10 @@ pub(crate) fn check_attached(
         if column.ty.uncollated() != expected.ty.uncollated() {
             return Ok(());
         }
-        if column.ty != expected.ty || column.recorded.collation != expected.recorded.collation {
+        // The type `name` has the collation "C" by itself.
+        let of_type = (column.ty == PgType::Name).then_some("C");
+        let collations = [column, expected].map(|of| of.recorded.collation.as_deref().or(of_type));
+        if column.ty != expected.ty || collations[0] != collations[1] {
             let message =
                 format!("child table \"{child}\" has different collation for column \"{name}\"");
             return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message));

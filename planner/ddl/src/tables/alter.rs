@@ -122,7 +122,10 @@ pub(crate) fn drop_dependent_column(
     column: &ColumnDef,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    if table.primary().columns.iter().any(|part| part.column == column.id) {
+    let mut partition_keys = table.partitioning.iter().flat_map(|by| &by.keys);
+    if table.primary().columns.iter().any(|part| part.column == column.id)
+        || partition_keys.any(|key| columns_of(key).contains(&column.name))
+    {
         let column = &column.name;
         let table = &table.name;
         let message = format!("cannot cascade to column {column} in the key of table {table}");

@@ -57,8 +57,14 @@ impl DdlOp {
             Self::Table(TableOp::Alter { table, alterations, .. })
                 if let Some(table) = build.catalog.table(table) =>
             {
+                let adds_namesake = alterations.iter().any(|alteration| {
+                    matches!(alteration, Alteration::AddColumn { column, .. }
+                        if column.name == table.name.local())
+                });
                 alterations.iter().try_for_each(|alteration| match alteration {
-                    Alteration::AddColumn { column, .. } => check_generated(table, column),
+                    Alteration::AddColumn { column, .. } if !adds_namesake => {
+                        check_generated(table, column)
+                    }
                     Alteration::Attach(parent, new)
                         if let Some(parent) = build.catalog.table(parent) =>
                     {
