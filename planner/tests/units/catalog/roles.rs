@@ -24,6 +24,7 @@ fn rights_come_with_memberships_unless_they_are_not_inherited() {
     };
     let grants = vec![grant(Some(1), Rights::SELECT), grant(None, Rights::DELETE)];
     let def = AccessDef {
+        sessions_max: None,
         on,
         owner: ObjectId(4),
         was_given: false,
