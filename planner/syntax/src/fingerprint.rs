@@ -124,6 +124,9 @@ fn redacted(text: &str, keeps_comments: bool) -> String {
             Token::Word(_) if secret.contains(&at) => out.push('?'),
             Token::Number(..)
             | Token::SingleQuotedString(_)
+            | Token::EscapedStringLiteral(_)
+            | Token::DollarQuotedString(_)
+            | Token::UnicodeStringLiteral(_)
             | Token::NationalStringLiteral(_)
             | Token::SingleQuotedByteStringLiteral(_)
             | Token::HexStringLiteral(_) => {
