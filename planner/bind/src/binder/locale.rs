@@ -1,9 +1,9 @@
 //! Gives texts the type of their collation wherever they are ordered.
 
-use quorate_functions::sort_keys::{JSONB_KEY, SORT_KEY};
+use quorate_functions::sort_keys::JSONB_KEY;
 use quorate_types::collation::{Collated, CollationId};
 use quorate_types::error::SqlResult;
-use quorate_types::{PgType, RowType, Simple};
+use quorate_types::{PgType, RowType};
 
 use super::Binder;
 use super::derivation::mismatch;
@@ -71,9 +71,6 @@ impl Binder<'_> {
     pub(super) fn sorted_by(&mut self, value: Expr) -> SqlResult<Expr> {
         match (value.ty, self.locale) {
             _ if self.reader.is_fixed => Ok(value),
-            (PgType::Simple(Simple::Hstore | Simple::TsQuery), _) => {
-                self.plain_call(SORT_KEY, vec![value])
-            }
             (PgType::Jsonb, Some(order)) => {
                 self.plain_call(JSONB_KEY, vec![value, Expr::constant(String::new(), order.ty())])
             }

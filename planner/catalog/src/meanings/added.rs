@@ -83,10 +83,7 @@ const NAMES: &[(Feature, &str)] = &[
          l2_norm pg_hamming pg_jaccard subvector vector_add vector_concat \
          vector_l2_squared_distance vector_mul vector_negative_inner_product vector_sub",
     ),
-    (
-        Feature::CaseRules,
-        "pg_ascii_pattern pg_initcap pg_jsonb_sort_key pg_lower pg_sort_key pg_upper",
-    ),
+    (Feature::CaseRules, "pg_ascii_pattern pg_initcap pg_jsonb_sort_key pg_lower pg_upper"),
     (Feature::ColumnNumbers, "pg_ctid pg_numbered_tid pg_tid_key pg_tid_versions_agree"),
     (
         Feature::DatabaseLimits,

@@ -361,13 +361,6 @@ fn fill(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return wrong("dimension array or low bound array cannot be null");
     }
     let item_type = element(call.ret)?;
-    for (part, ty) in v.iter().zip(call.types).skip(1) {
-        if array(part, *ty)?.dimensions.len() > 1 {
-            let message = "wrong number of array subscripts";
-            return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
-                .with_detail("Dimension array must be one dimensional."));
-        }
-    }
     let lengths = elements(&v[1], PgType::Int4)?;
     let lowest = v.get(2).map(|lowest| elements(lowest, PgType::Int4)).transpose()?;
     if lowest.as_ref().is_some_and(|lowest| lowest.len() != lengths.len()) {
