@@ -46,6 +46,26 @@ pub const CHANGES: &[Change] = &[
     Change { format: 38, words: &["gcd", "websearch_to_tsquery"], needs_collation: false },
     Change { format: 38, words: &["russian"], needs_collation: false },
     Change {
+        format: 38,
+        words: &["json_to_tsvector", "jsonb_to_tsvector"],
+        needs_collation: false,
+    },
+    Change {
+        format: 38,
+        words: &[
+            "pg_collation_is_visible",
+            "pg_conversion_is_visible",
+            "pg_opclass_is_visible",
+            "pg_operator_is_visible",
+            "pg_opfamily_is_visible",
+            "pg_ts_config_is_visible",
+            "pg_ts_dict_is_visible",
+            "pg_ts_parser_is_visible",
+            "pg_ts_template_is_visible",
+        ],
+        needs_collation: false,
+    },
+    Change {
         format: Feature::CaseRules.format(),
         words: &[
             "lower",
