@@ -262,9 +262,12 @@ async fn results_orders_routing_and_keys_are_those_of_every_release_or_are_liste
     let mut held = BTreeSet::new();
     for (of, lines) in recorded().range(..=format) {
         for (subject, wanted) in lines.iter().filter(|(subject, _)| !subject.starts_with(NAME)) {
+            // A function that is no longer immutable has no probe, and needs an entry all the same.
+            let former = (subject.contains('(') && !found.contains_key(subject)).then_some(subject);
+            let call = calls.get(subject).copied().or(former);
             if found.get(subject).is_some_and(|now| digest_like(now, wanted) == *wanted) {
                 held.insert(subject.clone());
-            } else if calls.get(subject).and_then(|sql| changed_word(*of, sql)).is_none() {
+            } else if call.and_then(|sql| changed_word(*of, sql)).is_none() {
                 changed.push(format!("{subject} of format {of}"));
             }
         }
