@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, ErrorKind};
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use base64::Engine as _;
@@ -21,6 +22,8 @@ const FLAGS: [&str; 7] = [
     "--window-size=1360,1150",
 ];
 
+const STARTS_MAX: usize = 10;
+
 /// A browser with one tab. Dropping it ends its processes.
 pub struct Browser {
     driver: Child,
@@ -38,13 +41,30 @@ impl Drop for Browser {
     }
 }
 
+/// Starts the driver, and reads its port.
+fn start_driver(home: &Path) -> std::io::Result<(Child, String)> {
+    // The driver takes a free port of IPv6, and ends if that port of IPv4 is in use.
+    for _ in 0..STARTS_MAX {
+        let mut command = Command::new("chromedriver");
+        command.arg("--port=0").env("TMPDIR", home).env("HOME", home);
+        let mut driver = command.process_group(0).stdout(Stdio::piped()).spawn()?;
+        let mut lines = BufReader::new(driver.stdout.as_mut().expect("it is piped")).lines();
+        let port = lines.find_map(|line| {
+            Some(line.ok()?.split_once("successfully on port ")?.1.replace('.', ""))
+        });
+        match port {
+            Some(port) => return Ok((driver, port)),
+            None => driver.wait()?,
+        };
+    }
+    Err(std::io::Error::other("the driver ends before it names its port"))
+}
+
 impl Browser {
     /// Starts a browser. Outside CI it prints a message and returns `None` if none is installed.
     pub async fn start() -> Option<Self> {
-        let (home, mut command) =
-            (tempfile::tempdir().expect("a folder"), Command::new("chromedriver"));
-        command.arg("--port=0").env("TMPDIR", home.path()).env("HOME", home.path());
-        let mut driver = match command.process_group(0).stdout(Stdio::piped()).spawn() {
+        let home = tempfile::tempdir().expect("a folder");
+        let (driver, port) = match start_driver(home.path()) {
             Err(error)
                 if error.kind() == ErrorKind::NotFound && std::env::var_os("CI").is_none() =>
             {
@@ -53,11 +73,7 @@ impl Browser {
             }
             started => started.expect("chromedriver (Debian: apt-get install chromium-driver)"),
         };
-        let mut lines = BufReader::new(driver.stdout.as_mut().expect("it is piped")).lines();
-        let port = lines.find_map(|line| {
-            Some(line.ok()?.split_once("successfully on port ")?.1.replace('.', ""))
-        });
-        let session = format!("http://127.0.0.1:{}/session", port.expect("it names its port"));
+        let session = format!("http://127.0.0.1:{port}/session");
         let http = reqwest::Client::builder().no_proxy().build().expect("a client");
         let mut browser = Self { driver, http, session, _home: home };
         let wanted =
