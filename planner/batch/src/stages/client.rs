@@ -112,12 +112,13 @@ struct Tallying {
 impl WorkerChannel for Tallying {
     async fn coordinator_channel(
         &mut self,
-        headers: HeaderMap,
+        mut headers: HeaderMap,
         plan: SetPlanRequest,
         messages: BoxStream<'static, CoordinatorToWorkerMsg>,
         metrics: ExecutionPlanMetricsSet,
         task: &Arc<TaskContext>,
     ) -> DfResult<BoxStream<'static, DfResult<WorkerToCoordinatorMsg>>> {
+        super::waiting::name_task(&mut headers, &plan.task_key);
         let answers =
             self.inner.coordinator_channel(headers, plan, messages, metrics, task).await?;
         let tally = Arc::clone(&self.tally);

@@ -2,8 +2,8 @@
 //!
 //! `exchanges` divides the steps into *stages*. A stage has one *task* on each node that leads a
 //! range of the query, or a single task on the gateway. `stage` is its operator, `client` and
-//! `server` carry plans and rows between nodes, `host` owns what a node holds for a query, and
-//! `report` collects what the tasks have counted.
+//! `server` carry plans and rows between nodes, `host` owns what a node holds for a query,
+//! `waiting` keeps the plans that are not run yet, and `report` collects what tasks have counted.
 //!
 //! # Invariants
 //! * Tasks read through a copy of the statement's snapshot, and no row is returned before the
@@ -18,6 +18,7 @@ mod host;
 mod report;
 mod server;
 mod stage;
+mod waiting;
 
 use std::sync::{Arc, OnceLock};
 

@@ -26,7 +26,7 @@ use tower::{Service, ServiceExt as _};
 
 use super::host::Host;
 use super::report::Tally;
-use super::{QUERY_HEADER, RELEASE, RELEASE_HEADER, Surroundings, with_exchanges};
+use super::{QUERY_HEADER, RELEASE, RELEASE_HEADER, Surroundings, waiting, with_exchanges};
 use crate::context::{BATCH_ROWS, Context};
 use crate::error::OrDf as _;
 use crate::memory::QueryPool;
@@ -100,10 +100,8 @@ pub fn service(release: &str, open: Box<OpenSnapshot>) -> Routes {
         });
         std::future::ready(state.map(|builder| builder.build()))
     };
-    Routes::new(Guarded {
-        worker: Worker::from_session_builder(session).into_worker_server(),
-        hosts,
-    })
+    let plans = Worker::from_session_builder(session);
+    Routes::new(Guarded { worker: plans.clone().into_worker_server(), plans, hosts })
 }
 
 /// The body of a request that stops its query when it ends.
@@ -111,6 +109,7 @@ struct Lasting {
     body: Body,
     _host: Arc<Host>,
     _stop: Option<StopOnDrop>,
+    _keeping: Option<AbortOnDropHandle<()>>,
 }
 
 impl http_body::Body for Lasting {
@@ -150,6 +149,8 @@ impl http_body::Body for Unbroken {
 #[derive(Clone)]
 struct Guarded<S> {
     worker: S,
+    /// The worker behind the service.
+    plans: Worker,
     hosts: Arc<Hosts>,
 }
 
@@ -170,14 +171,17 @@ where
         ))?;
         let query = Surroundings::of(request.headers())
             .ok_or_else(|| Status::failed_precondition("the node runs another release"))?;
+        let runtime =
+            threads::runtime().ok_or_else(|| Status::unavailable("the node has no threads"))?;
         if request.uri().path().ends_with(PLAN_METHOD) {
             let host =
                 self.hosts.admit(&query).map_err(|error| Status::unavailable(error.to_string()))?;
             let stop = host.context.supervisor.as_ref().map(|supervisor| supervisor.stop_on_drop());
-            request = request.map(|body| Body::new(Lasting { body, _host: host, _stop: stop }));
+            let keeping = waiting::named_task(request.headers())
+                .map(|task| AbortOnDropHandle::new(runtime.spawn(waiting::keep(self.plans, task))));
+            let lasting = |body| Lasting { body, _host: host, _stop: stop, _keeping: keeping };
+            request = request.map(|body| Body::new(lasting(body)));
         }
-        let runtime =
-            threads::runtime().ok_or_else(|| Status::unavailable("the node has no threads"))?;
         let panics = threads::panics();
         let answering = AbortOnDropHandle::new(runtime.spawn(self.worker.oneshot(request)));
         let Ok(response) = answering.await.map_err(|error| Status::internal(error.to_string()))?;
