@@ -12,7 +12,6 @@ const LACKING: &[(&str, &str)] = &[
     ("from|join|lateral|, rows from (", "ROWS FROM"),
     ("(|, grouping sets (", "GROUPING SETS within others"),
     ("group by distinct|all rollup|cube|grouping", "GROUP BY with DISTINCT or ALL"),
-    ("uescape", "UESCAPE"),
     ("then insert default values", "DEFAULT VALUES in MERGE"),
     ("overriding system|user value", "OVERRIDING within another statement"),
 ];

@@ -48,6 +48,7 @@ pub mod table_modes;
 mod templates;
 pub mod tokens;
 pub mod tree;
+mod unicode;
 pub mod walk;
 
 pub use offsets::byte_at;

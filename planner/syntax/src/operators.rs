@@ -24,6 +24,7 @@ pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
     let mut out: Vec<TokenWithSpan> = Vec::new();
     let (mut rest, mut from) = (text, Location { line: 1, column: 1 });
     let mut comments = 0;
+    let mut offsets = Offsets::of(text);
     loop {
         let first = out.len();
         let mut tokenizer = Tokenizer::new(&PostgreSqlDialect {}, rest);
@@ -43,6 +44,14 @@ pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
         }
         let Some((bytes, place)) = next else {
             let Err(error) = done else { break };
+            let start = out[first..].last().map_or(from, |last| last.span.end);
+            let unread = text.get(byte_at(offsets.at(start))..).unwrap_or("");
+            if let Some(length) = crate::unicode::length_of_string(unread) {
+                (rest, from) = (&unread[length..], behind(start, end_of(&unread[..length])));
+                let token = Token::UnicodeStringLiteral(String::new());
+                out.push(TokenWithSpan::new(token, Span::new(start, from)));
+                continue;
+            }
             rest = rest.get(byte_at(Offsets::of(rest).at(error.location))..).unwrap_or("");
             let start = behind(from, error.location);
             let error = TokenizerError { location: start, ..error };
@@ -55,6 +64,7 @@ pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
         comments += 1;
         (rest, from) = (rest.get(bytes..).unwrap_or(""), place);
     }
+    out = crate::unicode::read_all(text, out)?;
     if text.contains(TAXICAB) {
         out = with_taxicabs(out);
     }
