@@ -83,9 +83,8 @@ pub fn message(answer: Answer<'_>) -> PgWireBackendMessage {
             unreachable!("the module `frequent` encodes these")
         }
         Answer::Closed => Message::CloseComplete(CloseComplete::new()),
-        Answer::Parameters(types) => {
-            let oids = types.iter().map(PgType::oid).collect();
-            Message::ParameterDescription(ParameterDescription::new(oids))
+        Answer::Parameters(oids) => {
+            Message::ParameterDescription(ParameterDescription::new(oids.to_vec()))
         }
         Answer::Empty => Message::EmptyQueryResponse(EmptyQueryResponse::new()),
         Answer::Suspended => Message::PortalSuspended(PortalSuspended::new()),

@@ -296,7 +296,10 @@ impl Session {
                 self.bind(binding)?;
                 Ok(out.put(Answer::Bound)?)
             }
-            Request::DescribeStatement(name) => self.portals.describe_statement(name, out),
+            Request::DescribeStatement(name) => {
+                let has_domains = self.executor.settings.cached().describes_domains;
+                self.portals.describe_statement(name, has_domains, out)
+            }
             Request::DescribePortal(name) => match self.executor.cursors.columns(name) {
                 // A declared cursor is a portal too.
                 Some(columns) => Ok(out.put(Answer::Columns(&columns, &[]))?),

@@ -7,7 +7,7 @@ use std::io;
 use bytes::Bytes;
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
-use quorate_planner::types::{Format, PgType};
+use quorate_planner::types::Format;
 
 use crate::executor::{Notice, OutColumn, Status};
 use crate::notifications::Notification;
@@ -22,7 +22,7 @@ pub enum Answer<'a> {
     /// A statement or portal was closed.
     Closed,
     /// Types of a statement's parameters.
-    Parameters(&'a [PgType]),
+    Parameters(&'a [u32]),
     /// The columns of the following rows, and the format of each.
     Columns(&'a [OutColumn], &'a [Format]),
     /// There will be no rows.

@@ -278,9 +278,14 @@ impl Portals {
     }
 
     /// Describes the parameters and columns of a statement.
-    pub fn describe_statement(&self, name: &str, out: &mut impl Output) -> Result<(), Failure> {
+    pub fn describe_statement(
+        &self,
+        name: &str,
+        has_domains: bool,
+        out: &mut impl Output,
+    ) -> Result<(), Failure> {
         let prepared = self.find(name)?;
-        out.put(Answer::Parameters(prepared.parameters()))?;
+        out.put(Answer::Parameters(&prepared.parameter_oids(has_domains)))?;
         Ok(describe(prepared, &[], out)?)
     }
 

@@ -166,6 +166,17 @@ impl<'a> Shown<'a> {
         all.into_iter().map(|expr| self.printed(expr)).collect::<Vec<_>>().join(", ")
     }
 
+    /// A stored expression of an index, with the implicit casts that PostgreSQL shows. It is stored
+    /// without those that would keep a query from finding it.
+    pub fn with_casts(&self, sql: &str) -> String {
+        let Subject::Table(table) = self.subject else { return sql.to_owned() };
+        let path = names::public_alone();
+        let resolver = Build::stored(self.catalog, &path, self.system).resolver();
+        let is_plain = |sql: &str| !sql.contains(quorate_bind::settings::WITH_SETTINGS);
+        let cast = resolver.expression(sql, Some(table), &Role::PartitionKey).ok();
+        cast.filter(|cast| is_plain(cast) && is_plain(sql)).unwrap_or_else(|| sql.to_owned())
+    }
+
     /// Writes names and moments as the session does.
     pub(crate) fn localize(&self, tree: &mut impl VisitMut) {
         objects::visit_mut(tree, &mut |kind, parts| self.qualify(kind, parts));

@@ -64,8 +64,9 @@ pub(super) fn pg_index(about: &About<'_>, out: &mut Relation) {
                 + 2 * i16::from(options.nulls_first.unwrap_or(options.descending))
         };
         let expressions = keys.iter().filter(|key| key.column.hidden);
+        let with_casts = |sql: &str| about.shown().of_table(table).with_casts(sql);
         let expressions =
-            Vec::from_iter(expressions.map(|key| key.column.name.as_str())).join(", ");
+            Vec::from_iter(expressions.map(|key| with_casts(&key.column.name))).join(", ");
         let is_primary = table.is_primary_key(index);
         out.add(row! {
             indexrelid: table.index_oid(index),
@@ -89,7 +90,7 @@ pub(super) fn pg_index(about: &About<'_>, out: &mut Relation) {
             ),
             indoption: Vec::from_iter(keys.iter().map(order)),
             indexprs: Some(expressions).filter(|all| !all.is_empty()),
-            indpred: predicate,
+            indpred: predicate.as_deref().map(with_casts),
         });
     }
 }

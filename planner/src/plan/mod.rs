@@ -35,6 +35,8 @@ use crate::session::SessionValues;
 pub struct Prepared {
     /// The types of the client's parameters.
     pub param_types: Vec<PgType>,
+    /// The oids of the domains from which parameters have got their types, by their places.
+    pub param_domains: std::collections::BTreeMap<usize, u32>,
     /// The result columns; `None` if the statement returns no rows.
     pub columns: Option<Arc<[OutColumn]>>,
     /// The types of the lifted literals; none if the literals are part of the plan.

@@ -375,6 +375,7 @@ impl Prepared {
         Ok(Self {
             shows_statistics: bound.shows_statistics || explain.is_some(),
             param_types: bound.params[..lifted.start].to_vec(),
+            param_domains: std::mem::take(&mut bound.param_domains),
             lifted_types: bound.params[lifted].to_vec(),
             columns: explain.map(explain::columns).or(bound.results.take()).map(Arc::from),
             advisory: bound.waits,

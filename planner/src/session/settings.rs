@@ -93,6 +93,8 @@ pub struct PreparedRow {
     pub prepared_us: i64,
     /// The types of its parameters.
     pub parameters: Vec<quorate_types::PgType>,
+    /// The oids that describe them, which may be those of domains.
+    pub parameter_oids: Vec<u32>,
     /// Whether `PREPARE` made it, rather than the protocol.
     pub is_from_sql: bool,
 }
@@ -105,7 +107,7 @@ pub(super) fn prepared(session: &SessionValues, table: &SystemTable) -> Rows {
         "statement" => text(&row.statement),
         "prepare_time" => Datum::Int(row.prepared_us),
         "parameter_types" => {
-            let oids = row.parameters.iter().map(|ty| Datum::Int(ty.oid().into())).collect();
+            let oids = row.parameter_oids.iter().map(|oid| Datum::Int((*oid).into())).collect();
             quorate_types::array::PgArray::of(oids)
                 .to_bytes(quorate_types::PgType::RegType)
                 .map_or(Datum::Null, Datum::from)

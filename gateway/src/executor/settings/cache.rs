@@ -29,6 +29,8 @@ pub struct CachedSettings {
     pub rehearses_restarts: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
+    /// `quorate.describe_domains`
+    pub describes_domains: bool,
     /// `quorate.ctid_output`
     pub ctid_output: CtidOutput,
     /// `force_parallel_mode`
@@ -86,6 +88,7 @@ impl CachedSettings {
                 }
                 _ => CtidOutput::Version,
             },
+            describes_domains: is_on("quorate.describe_domains"),
             forces_parallel: settings.builtin("force_parallel_mode") != "off",
             row_security: is_on("row_security"),
             restricts_views: restricts_views(&settings.builtin(RESTRICTED_KINDS)),

@@ -295,6 +295,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("quorate.check_interval", Kind::Millis, "7d"),
     setting("quorate.commit_token", Kind::Text, ""),
     setting("quorate.ctid_output", Kind::OneOf(&["auto", "key", "number"]), "auto"),
+    setting("quorate.describe_domains", Kind::Bool, "on"),
     setting("quorate.distribute_queries", Kind::Bool, "on"),
     setting("quorate.forward_statements", Kind::Bool, "on"),
     setting(LEADERS_SETTING, Kind::Locality, ""),

@@ -37,6 +37,7 @@ impl Listed {
             statement: by.unwrap_or(prepared).statement.text.clone(),
             prepared_us: self.clock.physical().to_micros(),
             parameters: prepared.parameters().to_vec(),
+            parameter_oids: prepared.parameter_oids(true),
             is_from_sql: by.is_some(),
         };
         self.rows.lock().insert(name.to_owned(), row);

@@ -193,7 +193,13 @@ impl Executor {
                 || self.txn.catalog().type_name(oid).is_some()
                 || self.newest_catalog().type_name(oid).is_some()
         };
+        let base_type = |oid: u32| {
+            let catalog = self.newest_catalog();
+            let domain = catalog.type_by_id(ObjectId::of_oid(oid)?)?;
+            domain.domain().filter(|domain| domain.oid == oid).map(|_| domain.ty())
+        };
         let ty = |oid: &u32| match *oid {
+            oid if let Some(ty) = base_type(oid) => Ok(Some(ty.without_modifier())),
             oid if oid == 0 || oid == unknown => Ok(None),
             oid => PgType::by_oid(oid).filter(|_| is_here(oid)).map(Some).ok_or_else(|| {
                 let message = format!("type with OID {oid} does not exist");

@@ -94,6 +94,15 @@ impl PreparedStatement {
         }
     }
 
+    /// The oids of the parameters' types. `has_domains` chooses domains over their base types.
+    pub fn parameter_oids(&self, has_domains: bool) -> Vec<u32> {
+        let plan = self.query.as_deref().unwrap_or(self).plan.as_ref().filter(|_| has_domains);
+        let oid = |(place, ty): (usize, &PgType)| {
+            plan.and_then(|plan| plan.param_domains.get(&place).copied()).unwrap_or(ty.oid())
+        };
+        self.parameters().iter().enumerate().map(oid).collect()
+    }
+
     /// The length of the statement's text in bytes.
     pub fn text_len(&self) -> usize {
         self.statement.text.len()

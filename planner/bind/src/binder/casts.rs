@@ -289,6 +289,7 @@ impl Binder<'_> {
         let is_bytewise =
             domain.as_ref().is_some_and(|of| self.context.catalog.bytewise_domain(of).is_some());
         let ty = self.data_type(target)?.with_collation(collation.filter(|_| !is_bytewise));
+        self.note_domain_of_parameter(&operand, domain.as_ref());
         let is_new = operand.ty != ty || operand.kind == Kind::Row;
         let value = self.cast(operand, ty)?;
         let value = if is_bytewise { value } else { self.with_equality(value)? };

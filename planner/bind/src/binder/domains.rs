@@ -3,7 +3,9 @@
 
 use quorate_catalog::routines::RoutineType;
 use quorate_catalog::views::ViewDef;
-use quorate_catalog::{CatalogSnapshot, DomainUse, ObjectId, TableDef, TypeKind, object_name};
+use quorate_catalog::{
+    CatalogSnapshot, ColumnDef, DomainUse, ObjectId, TableDef, TypeKind, object_name,
+};
 use quorate_functions::cast::string;
 use quorate_syntax::tree;
 use quorate_types::array::element_of;
@@ -83,6 +85,21 @@ impl Binder<'_> {
             None => value,
             bytewise => with_collation(value, Derived::of_bytewise(bytewise, Origin::Implicit)),
         }
+    }
+
+    /// Notes the domain that a value is about to enter, if that gives a parameter its type.
+    pub(super) fn note_domain_of_parameter(&mut self, value: &Expr, domain: Option<&DomainUse>) {
+        if let (Kind::Param(place), Some(domain)) = (&value.kind, domain)
+            && self.params.get(*place) == Some(&None)
+        {
+            self.param_domains.insert(*place, domain.type_oid());
+        }
+    }
+
+    /// Converts a value for a column of a table.
+    pub(super) fn assign_to(&mut self, value: Expr, column: &ColumnDef) -> SqlResult<Expr> {
+        self.note_domain_of_parameter(&value, column.domain.as_ref());
+        self.assign(value, column.ty, &column.name)
     }
 
     /// The value, once it has passed the constraints of a domain.

@@ -22,6 +22,7 @@ use super::query::Tail;
 use super::views::Target;
 use super::{Binder, error};
 use crate::implication::{bare, is_implied};
+use crate::resolve::comparing::normalized;
 use crate::tree::{
     Action, Body, Bound, Col, Cols, Command, Conflict, Effect, Expr, Modify, Op, Rel, RowShape,
 };
@@ -243,7 +244,7 @@ impl Binder<'_> {
                         error
                     })
                 }
-                Some(value) => self.assign(value, column.ty, &column.name),
+                Some(value) => self.assign_to(value, column),
             }
         };
         values.into_iter().zip(&targets.places).map(value).collect()
@@ -381,16 +382,21 @@ impl Binder<'_> {
                 None => self.column(leaf.row[place]),
             })
         };
+        // A dump writes the casts that the author of a statement leaves implicit.
+        let plain = |expr: &Expr| normalized(bare(expr.clone()));
+        let wanted = Vec::from_iter(wanted.iter().map(plain));
+        let plainly_given = Vec::from_iter(given.iter().map(plain).flat_map(Expr::conjuncts));
+        let is_given = |part: Expr| {
+            is_implied(&part, &given)
+                || plain(&part).conjuncts().iter().all(|part| plainly_given.contains(part))
+        };
         let fits = |index: &&IndexDef| {
-            let parts: Vec<Expr> =
-                index.columns.iter().filter_map(|column| part(column.column)).map(bare).collect();
-            let wanted: Vec<Expr> = wanted.iter().cloned().map(bare).collect();
+            let parts = index.columns.iter().filter_map(|column| part(column.column));
+            let parts = Vec::from_iter(parts.map(|part| plain(&part)));
+            let predicate = index.predicate.and_then(part).map(bare);
             parts.iter().all(|part| wanted.contains(part))
                 && wanted.iter().all(|part| parts.contains(part))
-                && index
-                    .predicate
-                    .and_then(part)
-                    .is_none_or(|predicate| is_implied(&bare(predicate), &given))
+                && predicate.is_none_or(|predicate| predicate.conjuncts().into_iter().all(is_given))
         };
         let found: Vec<&IndexDef> = unique_indexes(def).filter(fits).collect();
         if found.iter().any(|index| index.deferred.is_some()) {

@@ -174,6 +174,7 @@ pub struct Binder<'a> {
     columns: Vec<ColumnInfo>,
     facts: Vec<Facts>,
     params: Vec<Option<PgType>>,
+    param_domains: BTreeMap<usize, u32>,
     /// Where each parameter first stands in the text, and whether it also stands elsewhere.
     first_uses: BTreeMap<usize, (Location, bool)>,
     /// The enclosing queries, the innermost last.
@@ -244,6 +245,7 @@ impl<'a> Binder<'a> {
             has_earlier_case: false,
             facts: Vec::new(),
             params: params.into_iter().map(|ty| ty.filter(|ty| *ty != PgType::Unknown)).collect(),
+            param_domains: BTreeMap::new(),
             first_uses: BTreeMap::new(),
             levels: Vec::new(),
             reader: Reader::of_statement(context.path),
@@ -435,6 +437,7 @@ impl<'a> Binder<'a> {
             columns: self.columns,
             // A parameter that nothing has given a type is text.
             params: self.params.iter().map(|ty| ty.unwrap_or(PgType::Text)).collect(),
+            param_domains: self.param_domains,
             reads: self.reads,
             locks: self.locks,
             current_of: self.current_of,

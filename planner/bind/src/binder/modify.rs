@@ -324,7 +324,7 @@ impl Binder<'_> {
                 all.push((
                     place,
                     match value {
-                        Some(value) => self.assign(value, column.ty, &column.name)?,
+                        Some(value) => self.assign_to(value, column)?,
                         None if self.lacks_default_in_view(def, column) => Expr::null(column.ty),
                         None => self.default_of(column)?,
                     },

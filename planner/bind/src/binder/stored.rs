@@ -103,7 +103,7 @@ impl Binder<'_> {
 
     pub(super) fn value_for(&mut self, expr: &ast::Expr, column: &ColumnDef) -> SqlResult<Expr> {
         let value = self.expr_for_column(expr, column)?;
-        self.assign(value, column.ty, &column.name)
+        self.assign_to(value, column)
     }
 
     /// Binds an expression for a column. Unlike a cast, that does not type a constructor's items.

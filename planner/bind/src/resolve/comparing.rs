@@ -41,7 +41,7 @@ fn negated(condition: Expr) -> Expr {
 
 /// The normal form of an expression.
 #[recursive::recursive]
-pub(super) fn normalized(mut expr: Expr) -> Expr {
+pub(crate) fn normalized(mut expr: Expr) -> Expr {
     let (from, to) = (expr.args.first().map(|arg| arg.ty), expr.ty);
     expr.args = expr.args.into_iter().map(normalized).collect();
     match &mut expr.kind {

@@ -9,7 +9,7 @@
 
 mod bodies;
 mod casts;
-mod comparing;
+pub(crate) mod comparing;
 mod constants;
 mod naming;
 mod operators;

@@ -29,6 +29,8 @@ pub struct Bound {
     pub columns: Vec<ColumnInfo>,
     /// The types of the parameters.
     pub params: Vec<PgType>,
+    /// The oids of the domains from which parameters have got their types, by their places.
+    pub param_domains: std::collections::BTreeMap<usize, u32>,
     /// The privileges that the statement needs.
     pub needs: Vec<Need>,
     /// Set if the statement would be bound otherwise for another role.

@@ -29,8 +29,9 @@ impl Shown<'_> {
             let parts = Vec::from_iter(keys.map(part)).join(", ");
             let more = more + &parameters(index);
             let predicate = index.predicate.and_then(|id| table.part(id));
-            let only =
-                predicate.map(|column| format!(" WHERE ({})", self.expression(&column.name)));
+            let only = predicate.map(|column| {
+                format!(" WHERE ({})", self.expression(&self.with_casts(&column.name)))
+            });
             let only = only.unwrap_or_default();
             let deferral = deferral(index.deferred);
             return format!("EXCLUDE USING {} ({parts}){more}{only}{deferral}", exclusion.method);

@@ -29,7 +29,11 @@ pub(crate) fn parameters(index: &IndexDef) -> String {
 impl Shown<'_> {
     /// A column or an expression of an index.
     pub fn index_part(&self, key: &Key) -> String {
-        if key.column.hidden { self.key(&key.column.name) } else { name(&key.column.name) }
+        if key.column.hidden {
+            self.key(&self.with_casts(&key.column.name))
+        } else {
+            name(&key.column.name)
+        }
     }
 
     /// The operator class of a key, unless it is the default.
@@ -81,7 +85,7 @@ impl Shown<'_> {
         text.push_str(if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" });
         text.push_str(&parameters(index));
         if let Some(predicate) = predicate {
-            text.push_str(&format!(" WHERE {}", shown.expression(&predicate)));
+            text.push_str(&format!(" WHERE {}", shown.expression(&shown.with_casts(&predicate))));
         }
         text
     }
