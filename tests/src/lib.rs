@@ -24,6 +24,7 @@ pub mod process;
 pub mod shared;
 pub mod sim;
 pub mod slt;
+pub mod streams;
 pub mod wire;
 
 /// The root of the repository.

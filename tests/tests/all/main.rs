@@ -68,6 +68,7 @@ mod sizes;
 mod slt;
 mod snapshots;
 mod startup;
+mod streams;
 mod subscriptions;
 mod texts;
 mod tls;
