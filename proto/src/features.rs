@@ -116,6 +116,7 @@ features! {
     CaseRules = 38, "the case rules of collations, and the collations of fields";
     ColumnNumbers = 38, "the numbers of dropped columns";
     DatabaseLimits = 38, "the CONNECTION LIMIT of a database";
+    OrderedChanges = 39, "the order of a transaction's changes in the stream";
 }
 
 /// The format of the first release.

@@ -7,6 +7,7 @@
 mod access;
 mod assumed;
 mod behind;
+mod history;
 mod lending;
 mod reuse;
 mod sharing;

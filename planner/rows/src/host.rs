@@ -187,6 +187,9 @@ pub trait Session: Debug + Send + Sync {
     /// Whether the cluster is known to have the newest format, so that nothing needs a check.
     fn has_every_feature(&self) -> bool;
 
+    /// Whether the cluster's format is known to have a feature.
+    fn is_known_to_have(&self, feature: Feature) -> bool;
+
     /// Fails with `55000` unless the cluster's format has a feature.
     fn require(&self, feature: Feature) -> BoxFuture<'static, SqlResult<()>>;
 }

@@ -212,6 +212,10 @@ impl Session for SessionValues {
         self.node.as_ref().is_none_or(|node| node.has_every_feature())
     }
 
+    fn is_known_to_have(&self, feature: Feature) -> bool {
+        self.node.as_ref().is_none_or(|node| node.is_known_to_have(feature))
+    }
+
     fn require(&self, feature: Feature) -> BoxFuture<'static, SqlResult<()>> {
         match self.node.clone() {
             Some(node) => node.require_feature(feature),

@@ -53,10 +53,8 @@ pub async fn wait_until_equal(
 ) {
     let expected = digest(source, rows).await;
     let what = format!("{table} has the rows of {rows}");
-    wait_until_async(&what, LIMIT, async || {
-        digest(subscriber, &format!("TABLE {table}")).await == expected
-    })
-    .await;
+    let followed = format!("SELECT * FROM {table} AS followed");
+    wait_until_async(&what, LIMIT, async || digest(subscriber, &followed).await == expected).await;
 }
 
 const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok');
@@ -96,10 +94,12 @@ const LAST_CHANGES: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_publication_without_some_changes_refuses_what_it_would_send_wrongly() {
+async fn an_older_format_refuses_what_it_would_send_wrongly() {
     let _permit = permit::busy().await;
-    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
-    let client = bank::connect(demo.url()).await.expect("it answers");
+    let mut options = cluster::Options::replicated(1, 1);
+    options.args.extend(["--max-format", "38"].map(String::from));
+    let cluster = Cluster::start(options).await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let setup = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2);
         CREATE PUBLICATION p FOR TABLE t WITH (publish = 'insert')";
     run(&client, setup).await;
@@ -118,9 +118,13 @@ async fn a_publication_without_some_changes_refuses_what_it_would_send_wrongly()
         assert_eq!(sqlstate(&client.batch_execute(change).await.expect_err(change)), "0A000");
     }
     run(&client, "ALTER PUBLICATION p SET (publish = 'insert, update, delete')").await;
-    for change in changes {
+    for change in &changes[..2] {
         run(&client, change).await;
     }
+    assert_eq!(
+        sqlstate(&client.batch_execute(changes[2]).await.expect_err("it rewrites")),
+        "0A000"
+    );
     run(&client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')").await;
     run(&client, "SELECT pg_logical_emit_message(false, 'p', '\\x00ff'::bytea)").await;
     let message = text(&client, "SELECT data FROM pg_logical_slot_get_changes('s', NULL, NULL)");
@@ -169,9 +173,13 @@ async fn a_subscriber_follows_every_kind_of_change() {
             wait_until_equal((&source, &format!("TABLE {table}")), (&subscriber, table)).await;
         }
     }
+    run(&subscriber, "ALTER TABLE typed ADD extra int").await;
     for change in LAST_CHANGES {
         run(&source, change).await;
     }
+    wait_until_equal((&source, "SELECT 1 FROM typed"), (&subscriber, "(SELECT extra FROM typed)"))
+        .await;
+    run(&subscriber, "ALTER TABLE typed DROP extra").await;
     for table in ["typed", "keyless", "events"] {
         wait_until_equal((&source, &format!("TABLE {table}")), (&subscriber, table)).await;
     }
@@ -187,6 +195,44 @@ async fn a_subscriber_follows_every_kind_of_change() {
     assert_eq!(sqlstate(&taken.expect_err("the slot is in use")), "55006");
     run(&subscriber, "DROP SUBSCRIPTION s").await;
     assert_eq!(text(&source, "SELECT count(*)::text FROM pg_replication_slots").await, "0");
+}
+
+/// PostgreSQL refuses most of these statements, because it checks a constraint after each row.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rows_of_a_statement_are_sent_in_an_order_that_keeps_the_subscribers_columns() {
+    let _permit = permit::busy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let source = bank::connect(demo.url()).await.expect("it answers");
+    let subscriber = bank::connect(&postgres.url()).await.expect("it answers");
+    let table = "CREATE TABLE t (id int PRIMARY KEY, place int UNIQUE, during int4range,
+        first_id int, EXCLUDE USING gist (during WITH &&))";
+    run(&source, table).await;
+    run(&subscriber, table).await;
+    let setup = "INSERT INTO t SELECT n, n, int4range(n * 10, n * 10 + 10), n
+        FROM generate_series(1, 50) AS n; CREATE PUBLICATION p FOR TABLE t";
+    run(&source, setup).await;
+    subscribe(&subscriber, &[demo.url().to_owned()], "p").await;
+    run(&subscriber, "ALTER TABLE t ADD own int; UPDATE t SET own = first_id").await;
+    let shift =
+        |by| format!("UPDATE t SET during = int4range(lower(during) + {by}, upper(during) + {by})");
+    for change in [
+        "UPDATE t SET id = id + 1",
+        "UPDATE t SET place = place + 1; UPDATE t SET id = id - 1, place = place - 1",
+        &shift(5),
+        &shift(-7),
+        "WITH gone AS (DELETE FROM t WHERE id = 50) UPDATE t SET id = 50 WHERE id = 49",
+        // This transaction spills, and converts rows that it has written.
+        "ALTER TABLE t ADD big text; UPDATE t SET big = repeat(md5(id::text), 20000), id = id + 1;
+         ALTER TABLE t ALTER place TYPE bigint; UPDATE t SET place = place + 1; ALTER TABLE t DROP big",
+    ] {
+        run(&subscriber, "ALTER TABLE t ADD IF NOT EXISTS big text").await;
+        run(&source, change).await;
+        let followed = "(SELECT id, place, during, own FROM t)";
+        wait_until_equal((&source, "TABLE t"), (&subscriber, followed)).await;
+    }
+    let exchange = source.batch_execute("UPDATE t SET place = 5 - place WHERE place < 4").await;
+    assert_eq!(sqlstate(&exchange.expect_err("no order of the rows is valid")), "0A000");
 }
 
 const TPCC_TABLES: [&str; 9] = [

@@ -4,6 +4,7 @@
 //! and a key keeps an earlier value only while one of them needs it. The buffer *spills* to disk
 //! when it grows large (rule B3).
 
+mod history;
 mod reading;
 mod spilled;
 
@@ -12,6 +13,7 @@ use std::collections::btree_map::Entry;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+pub use history::KeyHistory;
 use quorate_catalog::kv::{CommandId, WriteOp};
 use quorate_proto::{Timestamp, pb};
 use quorate_types::error::SqlResult;
@@ -55,6 +57,8 @@ pub struct WriteBuffer {
     writes: BTreeMap<Bytes, Buffered>,
     spilled: Spilled,
     command: CommandId,
+    /// The command of the last write, which may have been rolled back.
+    last_written: CommandId,
     views: Vec<Weak<CommandId>>,
     /// The marks, the oldest first.
     marks: Vec<Marked>,
@@ -125,6 +129,7 @@ impl WriteBuffer {
     /// Adds a write at the transaction's current read timestamp.
     pub fn add(&mut self, WriteOp { key, value, must_be_absent }: WriteOp, read_at: Timestamp) {
         self.anchor.get_or_insert_with(|| key.clone());
+        self.last_written = self.command;
         if key > self.greatest {
             self.greatest = key.clone();
         }

@@ -68,6 +68,14 @@ impl Written<'_> {
         Ok(!self.buffer.is_empty() && self.within(span, false).next().transpose()?.is_some())
     }
 
+    /// The greatest written key of a span.
+    ///
+    /// # Errors
+    /// As for [`Self::get`].
+    pub fn last_key(&self, span: &Span) -> SqlResult<Option<Bytes>> {
+        Ok(self.within(span, true).next().transpose()?.map(|(key, _)| key))
+    }
+
     /// The writes in a span, in the order of a scan.
     fn within(&self, span: &Span, reverse: bool) -> impl Iterator<Item = SqlResult<Write>> {
         let end = if span.is_empty() { &span.start } else { &span.end };

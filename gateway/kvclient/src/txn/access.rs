@@ -184,7 +184,10 @@ impl Txn {
     }
 
     /// Reads keys that are not in the buffer, all at one timestamp, and records the reads.
-    async fn stored_values(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, SqlError> {
+    pub(super) async fn stored_values(
+        &self,
+        keys: &[Bytes],
+    ) -> Result<Vec<Option<Bytes>>, SqlError> {
         self.snapshot.may_be_read().await?;
         let started = self.kv.clock().monotonic();
         let mut values: Vec<Option<Option<Bytes>>> = vec![None; keys.len()];
@@ -440,6 +443,10 @@ impl KvTxn for Txn {
     fn has_deleted(&self, key: &[u8]) -> SqlResult<bool> {
         let state = self.state.lock();
         Ok(state.buffer.written().get(key)? == Some(None) && !state.buffer.is_new(key)?)
+    }
+
+    fn last_written_key(&self, span: &Span) -> SqlResult<Option<Bytes>> {
+        self.state.lock().buffer.written().last_key(span)
     }
 
     fn written_value(&self, key: &[u8]) -> SqlResult<Option<Bytes>> {

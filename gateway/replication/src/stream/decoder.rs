@@ -1,11 +1,13 @@
-//! Turns the changes of a group into a transaction, by the catalog that the group has left.
+//! Turns the changes of a group into a transaction, each by the catalog of its step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_kvclient::polls::Poller;
 use quorate_planner::catalog::listed::publications::Operation;
-use quorate_planner::catalog::stream_records::StreamRecord;
+use quorate_planner::catalog::store::codec::object_in;
+use quorate_planner::catalog::stream_records::{Step, StreamRecord};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::infoschema::names_of;
@@ -15,7 +17,8 @@ use quorate_proto::{Timestamp, pb};
 use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
 
 use super::relation::{Publishing, Relation};
-use super::transaction::{Described, Phase, Table, Transaction};
+use super::timeline;
+use super::transaction::{Described, Phase, Place, Table, Transaction};
 use super::window::{RowChange, Window};
 use crate::plugins::Plugin;
 use crate::position::Group;
@@ -31,6 +34,26 @@ pub(super) struct Decoder {
     tables: BTreeMap<u64, Option<Table>>,
 }
 
+/// The catalog before a group that has changed it.
+pub(super) struct Before<'a> {
+    pub decoder: &'a mut Decoder,
+    /// That of all databases.
+    pub whole: &'a Arc<CatalogSnapshot>,
+    /// The objects that the group has changed.
+    pub changed: &'a [ObjectId],
+}
+
+/// What the records of a group say about its changes of the schema.
+#[derive(Default)]
+struct Notes {
+    /// The tables whose new storage is not sent.
+    rewritten: BTreeSet<ObjectId>,
+    /// The rows of the catalog that change with each step.
+    definitions: BTreeMap<Step, BTreeMap<Bytes, Option<Bytes>>>,
+    /// No row without a step needs the catalog from before the group.
+    is_described: bool,
+}
+
 /// What a group has done to the storage of a table that it has left published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Replacement {
@@ -38,23 +61,21 @@ enum Replacement {
     Created,
     /// The same after `TRUNCATE`.
     Truncated,
-    /// The rows have only been copied.
+    /// The rows have only been copied, or their changes have records.
     Rewritten,
     /// The rows have been copied and changed, and nothing tells which.
     Changed,
 }
 
-fn replacement(old: Option<&Arc<TableDef>>, new: &TableDef, is_copy: bool) -> Option<Replacement> {
-    let Some(old) = old else { return Some(Replacement::Created) };
-    if TableDef::readable(old).storage_id == new.storage_id {
-        None
-    } else if old.recorded.truncations != new.recorded.truncations {
-        Some(Replacement::Truncated)
-    } else if is_copy || old.storage_id == new.storage_id {
-        Some(Replacement::Rewritten)
-    } else {
-        Some(Replacement::Changed)
-    }
+fn replacement(old: Option<&Arc<TableDef>>, new: &TableDef, is_noted: bool) -> Option<Replacement> {
+    Some(match old {
+        Some(old) if TableDef::readable(old).storage_id == new.storage_id => return None,
+        _ if is_noted => Replacement::Rewritten,
+        None => Replacement::Created,
+        Some(old) if old.recorded.truncations != new.recorded.truncations => Replacement::Truncated,
+        Some(old) if old.storage_id == new.storage_id => Replacement::Rewritten,
+        Some(_) => Replacement::Changed,
+    })
 }
 
 impl Decoder {
@@ -93,8 +114,8 @@ impl Decoder {
         relations::with(self.names.clone(), || style::with(plugin.writing().style, || add(table)))
     }
 
-    /// The decoder for the changes of a storage. If the group has taken its table out of the
-    /// publications, that is the one from before the group.
+    /// The decoder for the changes of a storage that have no step. If the group has taken its table
+    /// out of the publications, that is the one from before the group, if that is given.
     fn choose<'d>(
         &'d mut self,
         before: Option<&'d mut Self>,
@@ -119,15 +140,70 @@ impl Decoder {
         &mut self,
         (plugin, poller): (&dyn Plugin, &Poller),
         (table, ts): (&TableDef, Timestamp),
-        kind: (Operation, Phase),
+        (operation, phase): (Operation, Phase),
         transaction: &mut Transaction,
     ) -> SqlResult<()> {
         let mut take = |pb::KeyValue { key, value }| {
             self.with_table(plugin, table.storage_id.0, |table| {
-                transaction.add_row((plugin, table), kind, (&key, &value))
+                transaction.add_row(
+                    (plugin, table),
+                    (operation, Place::last(phase)),
+                    (&key, &value),
+                )
             })
         };
         poller.rows(table.row_spans(), ts, &mut take).await
+    }
+
+    /// Adds the truncations since an earlier catalog, which has other definitions of some objects.
+    fn add_truncations(
+        &self,
+        (plugin, step): (&dyn Plugin, Step),
+        (earlier, changed): (&CatalogSnapshot, impl Iterator<Item = ObjectId>),
+        transaction: &mut Transaction,
+    ) -> SqlResult<()> {
+        let catalog = &self.catalog;
+        let mut truncated = Vec::new();
+        for table in
+            BTreeSet::from_iter(changed).into_iter().filter_map(|id| catalog.table_by_id(id))
+        {
+            let count = earlier.table_by_id(table.id).map(|old| old.recorded.truncations);
+            let is_truncated = count.is_some_and(|count| count != table.recorded.truncations);
+            let publishing = Publishing::of(catalog, table, plugin.selection());
+            let Some(publishing) = publishing.filter(|_| is_truncated) else { continue };
+            // As in PostgreSQL, a partition published through its root is not truncated alone.
+            let is_shown = publishing.shown_as().id == table.id
+                && (table.partitioning.is_none() || publishing.is_shown_partitioned());
+            if is_shown && publishing.has(Operation::Truncate) {
+                truncated.push(Described::new(plugin, catalog, Arc::new(publishing.shape()?))?);
+            }
+        }
+        transaction.add_truncation(step, truncated)
+    }
+
+    /// Adds the truncations of all steps. Returns the decoders of those before the last, each under
+    /// the first step that it serves.
+    fn add_steps(
+        &self,
+        plugin: &dyn Plugin,
+        (before, notes): (&Before<'_>, &Notes),
+        transaction: &mut Transaction,
+    ) -> SqlResult<BTreeMap<Step, Self>> {
+        let mut whole = before.whole.clone();
+        let mut earlier = before.decoder.catalog.clone();
+        let mut steps = BTreeMap::from([(Step(0), Self::new(earlier.clone(), plugin))]);
+        for (step, rows) in &notes.definitions {
+            let written = rows.iter().map(|(key, value)| (&key[..], value.as_deref()));
+            whole = Arc::new(whole.with_rows(written)?);
+            let decoder = Self::new(whole.of(earlier.home()), plugin);
+            let changed = rows.keys().filter_map(|key| object_in(key));
+            decoder.add_truncations((plugin, *step), (&earlier, changed), transaction)?;
+            earlier = decoder.catalog.clone();
+            steps.insert(*step, decoder);
+        }
+        let changed = before.changed.iter().copied();
+        self.add_truncations((plugin, Step::LAST), (&earlier, changed), transaction)?;
+        Ok(steps)
     }
 
     /// Adds what follows from new storage. Returns the ids of that storage.
@@ -151,13 +227,6 @@ impl Decoder {
             };
             replaced.insert(table.storage_id.0);
             let has_rows = table.partitioning.is_none();
-            // As in PostgreSQL, a partition published through its root is not truncated alone.
-            let is_shown = publishing.shown_as().id == table.id
-                && (has_rows || publishing.is_shown_partitioned());
-            if how == Replacement::Truncated && is_shown && publishing.has(Operation::Truncate) {
-                let shape = Arc::new(publishing.shape()?);
-                transaction.truncated.push(Described::new(plugin, &catalog, shape)?);
-            }
             if let Some(old) = old.filter(|_| has_rows && how == Replacement::Changed) {
                 let rows = (&*TableDef::readable(&old), Timestamp(group.start().0 - 1));
                 let deletes = (Operation::Delete, Phase::Deletes);
@@ -171,24 +240,28 @@ impl Decoder {
         Ok(replaced)
     }
 
-    /// Adds a record. Returns the table of a [`StreamRecord::Rewritten`].
+    /// Adds a record that is not filed under a row, or notes it.
     fn add_record(
         &mut self,
         (plugin, before): (&dyn Plugin, Option<&mut Self>),
-        record: RowChange,
+        (record, notes): (RowChange, &mut Notes),
         transaction: &mut Transaction,
-    ) -> SqlResult<Option<ObjectId>> {
+    ) -> SqlResult<()> {
         // The sweep deletes records.
-        let Some(stored) = record.new else { return Ok(None) };
+        let Some(stored) = record.new else { return Ok(()) };
         match StreamRecord::decode(stored.clone()) {
-            Some(StreamRecord::Rewritten(table)) => return Ok(Some(table)),
+            Some(StreamRecord::Rewritten(table)) => drop(notes.rewritten.insert(table)),
+            Some(StreamRecord::Definition { step, key, value }) => {
+                notes.definitions.entry(step).or_default().insert(key, value);
+            }
+            // A consumer of all tables has no steps for those that no publication has.
+            Some(StreamRecord::Described) => {
+                notes.is_described = plugin.selection().publications.is_some();
+            }
             Some(StreamRecord::PassingRow { key, value }) => {
                 let storage = table_and_index(&key).map_or(0, |(storage, _)| storage);
                 self.choose(before, plugin, storage).with_table(plugin, storage, |table| {
-                    [Operation::Insert, Operation::Delete].into_iter().try_for_each(|operation| {
-                        let kind = (operation, Phase::Passing);
-                        transaction.add_row((plugin, &mut *table), kind, (&key, &value))
-                    })
+                    transaction.add_passing_row((plugin, table), (&key, &value))
                 })?;
             }
             Some(StreamRecord::Message { is_transactional, .. }) => {
@@ -197,39 +270,53 @@ impl Decoder {
                     transaction.add_message(phase, &stored)?;
                 }
             }
-            None => return Err(SqlError::corrupt("a record of the stream cannot be read")),
+            Some(StreamRecord::Row(_)) | None => {
+                return Err(SqlError::corrupt("a record of the stream cannot be read"));
+            }
         }
-        Ok(None)
+        Ok(())
     }
 
-    /// The transaction of a group. `before` is given if the group has changed the catalog, with the
-    /// ids of the changed objects.
+    /// The transaction of a group. `before` is given if the group has changed the catalog.
     pub async fn transaction(
         &mut self,
         (plugin, poller): (&dyn Plugin, &Poller),
         (window, group): (&mut Window, Group),
-        before: Option<(&mut Self, &[ObjectId])>,
+        mut before: Option<Before<'_>>,
     ) -> SqlResult<Transaction> {
         let mut transaction = Transaction::default();
-        let mut copies = BTreeSet::new();
-        let (mut before, changed) = before.unzip();
+        let mut notes = Notes::default();
         while let Some(record) = window.next_change(group, |key| key[0] == SYSTEM_TAG)? {
-            let readers = (plugin, before.as_deref_mut());
-            copies.extend(self.add_record(readers, record, &mut transaction)?);
+            let readers = (plugin, before.as_mut().map(|before| &mut *before.decoder));
+            self.add_record(readers, (record, &mut notes), &mut transaction)?;
             tokio::task::coop::consume_budget().await;
         }
         let mut replaced = BTreeSet::new();
-        if let Some((before, changed)) = before.as_deref_mut().zip(changed) {
-            let change = (group, before, changed);
+        let mut steps = BTreeMap::new();
+        if let Some(before) = &mut before {
+            steps = self.add_steps(plugin, (before, &notes), &mut transaction)?;
+            let change = (group, &mut *before.decoder, before.changed);
+            let noted = &notes.rewritten;
             replaced =
-                self.add_replacements((plugin, poller), change, &copies, &mut transaction).await?;
+                self.add_replacements((plugin, poller), change, noted, &mut transaction).await?;
         }
+        let mut before = before.map(|before| before.decoder).filter(|_| !notes.is_described);
         let mut decoded = 0;
         while let Some(change) = window.next_change(group, |_| true)? {
-            let storage = table_and_index(&change.key).map(|(storage, _)| storage);
-            if let Some(storage) = storage.filter(|storage| !replaced.contains(storage)) {
-                let decoder = self.choose(before.as_deref_mut(), plugin, storage);
-                decoder.with_table(plugin, storage, |table| {
+            let Some((storage, _)) = table_and_index(&change.key) else { continue };
+            let is_replaced = replaced.contains(&storage);
+            let last = self.choose(before.as_deref_mut(), plugin, storage);
+            if !change.records.is_empty() {
+                for item in timeline::items(&change, is_replaced) {
+                    let earlier = steps.range_mut(..=item.place.step).next_back();
+                    let earlier = earlier.filter(|_| item.place.step != Step::LAST);
+                    let decoder = earlier.map_or(&mut *last, |(_, decoder)| decoder);
+                    decoder.with_table(plugin, storage, |table| {
+                        transaction.add_item((plugin, table), &item)
+                    })?;
+                }
+            } else if !is_replaced {
+                last.with_table(plugin, storage, |table| {
                     transaction.add_change((plugin, table), &change)
                 })?;
             }

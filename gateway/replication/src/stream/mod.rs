@@ -2,10 +2,11 @@
 //!
 //! * `window` collects the changes of all ranges, and the versions of the catalog.
 //! * `decoder` reads each group by its catalog, through a `relation` for each table.
-//! * `transaction` orders the messages of a group.
+//! * `timeline` follows the records of a key, and `transaction` orders the messages of a group.
 
 mod decoder;
 mod relation;
+mod timeline;
 mod transaction;
 mod window;
 
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use decoder::Decoder;
+use decoder::{Before, Decoder};
 use quorate_kvclient::errors::too_old;
 use quorate_kvclient::polls::{Poller, Wanted};
 use quorate_kvclient::{Txn, runtime};
@@ -136,12 +137,22 @@ impl Output {
         &mut self,
         plugin: &dyn Plugin,
         at: (Group, Lsn),
-        Entry { table, data }: Entry,
+        entry: Entry,
     ) -> SqlResult<()> {
-        if let Some(table) = table {
-            self.describe(at, &table).await?;
-            return self.put(at, Part::Content, data).await;
-        }
+        let data = match entry {
+            Entry::Message(record) => record,
+            Entry::Change(table, data) => {
+                self.describe(at, &table).await?;
+                return self.put(at, Part::Content, data).await;
+            }
+            Entry::Truncation(tables) => {
+                for table in &tables {
+                    self.describe(at, table).await?;
+                }
+                let shapes = Vec::from_iter(tables.iter().map(|table| table.shape.clone()));
+                return self.put(at, Part::Content, plugin.truncate(&shapes)).await;
+            }
+        };
         let Some(StreamRecord::Message { is_transactional, prefix, content }) =
             StreamRecord::decode(data)
         else {
@@ -158,24 +169,16 @@ impl Output {
         group: Group,
         mut all: Transaction,
     ) -> SqlResult<()> {
-        let truncations = u64::from(!all.truncated.is_empty());
-        while let Some(entry) = all.pop(Phase::Loose)? {
-            self.put_entry(plugin, (group, group.row(all.count + truncations)), entry).await?;
+        while let Some(entry) = all.pop_of(Phase::Loose)? {
+            self.put_entry(plugin, (group, group.row(all.count)), entry).await?;
         }
-        let Some(following) = (all.count + truncations).checked_sub(1) else { return Ok(()) };
-        let first = (group, group.row(following));
-        self.put(first, Part::Content, plugin.begin(group)?).await?;
-        if truncations > 0 {
-            for table in &all.truncated {
-                self.describe(first, table).await?;
-            }
-            let shapes = Vec::from_iter(all.truncated.iter().map(|table| table.shape.clone()));
-            self.put(first, Part::Content, plugin.truncate(&shapes)).await?;
+        let Some(following) = all.count.checked_sub(1) else { return Ok(()) };
+        self.put((group, group.row(following)), Part::Content, plugin.begin(group)?).await?;
+        while let Some(entry) = all.pop_earlier()? {
+            self.put_entry(plugin, (group, group.row(all.count)), entry).await?;
         }
-        for phase in
-            [Phase::Deletes, Phase::Updates, Phase::Passing, Phase::Inserts, Phase::Messages]
-        {
-            while let Some(entry) = all.pop(phase)? {
+        for phase in Phase::OF_A_STEP {
+            while let Some(entry) = all.pop_of(phase)? {
                 self.put_entry(plugin, (group, group.row(all.count)), entry).await?;
             }
         }
@@ -312,7 +315,11 @@ impl Stream {
                     self.check_still_published(&version)?;
                     Self::check_publications(&self.slots, self.database, plugin, &version).await?;
                     let mut next = Decoder::new(version.catalog.clone(), plugin);
-                    let before = Some((&mut self.decoder, &version.changed[..]));
+                    let before = Some(Before {
+                        decoder: &mut self.decoder,
+                        whole: &self.version.whole,
+                        changed: &version.changed,
+                    });
                     let transaction = next.transaction((plugin, &poller), changes, before).await?;
                     self.wanted = version.wanted(self.database, plugin.selection());
                     (self.version, self.decoder) = (version, next);

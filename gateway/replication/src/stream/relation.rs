@@ -110,6 +110,7 @@ impl<'a> Publishing<'a> {
             None => true,
         };
         !self.lacks_identity()
+            && Operation::OF_ROWS.iter().all(|operation| self.has(*operation))
             && is_by_key(&self.table)
             && is_by_key(&self.shown_as())
             && other_keys(&self.table).next().is_none()

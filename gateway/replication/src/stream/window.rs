@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::Peekable;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use quorate_kvclient::polls::{Poller, Wanted};
 use quorate_planner::catalog::store::codec::object_in;
-use quorate_planner::catalog::stream_records::records_of;
+use quorate_planner::catalog::stream_records::{RowRecord, StreamRecord, id_in, records_of};
 use quorate_planner::catalog::{
     CatalogSnapshot, IndexId, ObjectId, TableDef, catalog_span, decode_catalog,
 };
@@ -16,7 +17,7 @@ use quorate_planner::kv::Span;
 use quorate_planner::row::primary_key_of_entry;
 use quorate_proto::{Timestamp, pb};
 use quorate_spill::{Sorted, Sorter};
-use quorate_txn::keys::table_and_index;
+use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
 
 use super::catalog_of;
 use super::relation::{Publishing, other_keys};
@@ -33,12 +34,13 @@ const EXISTED: u8 = 1;
 const HAS_OLD: u8 = 1 << 1;
 const HAS_NEW: u8 = 1 << 2;
 const TAKES_KEY: u8 = 1 << 3;
+const IS_ROW_RECORD: u8 = 1 << 4;
 
 /// The catalog from a group on.
 #[derive(Clone)]
 pub(super) struct Version {
     /// The catalog of all databases.
-    whole: Arc<CatalogSnapshot>,
+    pub whole: Arc<CatalogSnapshot>,
     /// The catalog of the slot's database.
     pub catalog: Arc<CatalogSnapshot>,
     /// The objects whose definitions the group has changed.
@@ -55,6 +57,12 @@ pub(super) struct RowChange {
     pub new: Option<Bytes>,
     /// The row has taken a unique value from another one.
     pub takes_key: bool,
+    /// The records about the key, each with its id.
+    pub records: Vec<(u128, RowRecord)>,
+    /// The timestamps of its versions; empty if it has none.
+    pub written: RangeInclusive<u64>,
+    /// The same for its records.
+    pub recorded: RangeInclusive<u64>,
 }
 
 /// See the module.
@@ -153,28 +161,70 @@ fn push(sorter: &mut Sorter, change: &pb::RowChange) -> SqlResult<usize> {
     Ok(key.len() + record.iter().map(|part| part.len()).sum::<usize>())
 }
 
+/// Files the record of a row under each key of the row. Returns its size, or `None` for any other.
+fn push_row_record(sorter: &mut Sorter, change: &pb::RowChange) -> SqlResult<Option<usize>> {
+    let value = change.new.as_ref().filter(|_| change.key.first() == Some(&SYSTEM_TAG));
+    let Some((value, StreamRecord::Row(record))) =
+        value.and_then(|value| Some((value, StreamRecord::decode(value.clone())?)))
+    else {
+        return Ok(None);
+    };
+    let new_key = record.new.map(|(key, _)| key).filter(|key| Some(key) != record.old_key.as_ref());
+    let id = id_in(&change.key).to_be_bytes();
+    let length = (value.len() as u32).to_be_bytes();
+    for key in record.old_key.iter().chain(&new_key) {
+        let filed = [&[IS_ROW_RECORD][..], &change.ts.to_be_bytes(), &id, &length, value];
+        sorter.push(&sort_key(change.ts, key), &filed)?;
+    }
+    Ok(Some(value.len()))
+}
+
+fn widened(times: &RangeInclusive<u64>, ts: u64) -> RangeInclusive<u64> {
+    ts.min(*times.start())..=ts.max(*times.end())
+}
+
 impl RowChange {
-    /// Joins the records of a key: the row before the first, and the row after the last.
-    fn of(key: Bytes, mut records: Bytes) -> Self {
-        let mut change = Self { key, existed: false, old: None, new: None, takes_key: false };
-        let mut first = u64::MAX;
-        let mut last = 0;
-        while records.has_remaining() {
-            let flags = records.get_u8();
+    /// Joins what is filed under a key: the row before the first version, and after the last.
+    fn of(key: Bytes, mut filed: Bytes) -> Self {
+        let never = RangeInclusive::new(u64::MAX, 0);
+        let mut change = Self {
+            key,
+            existed: false,
+            old: None,
+            new: None,
+            takes_key: false,
+            records: Vec::new(),
+            written: never.clone(),
+            recorded: never,
+        };
+        while filed.has_remaining() {
+            let flags = filed.get_u8();
             if flags == TAKES_KEY {
                 change.takes_key = true;
                 continue;
             }
-            let ts = records.get_u64();
-            let [old, new] = [records.get_u32(), records.get_u32()];
-            let [old, new] = [old, new].map(|length| records.split_to(length as usize));
-            if ts < first {
-                (first, change.existed) = (ts, flags & EXISTED != 0);
+            let ts = filed.get_u64();
+            if flags == IS_ROW_RECORD {
+                let id = filed.get_u128();
+                let length = filed.get_u32() as usize;
+                if let Some(StreamRecord::Row(record)) =
+                    StreamRecord::decode(filed.split_to(length))
+                {
+                    change.records.push((id, record));
+                }
+                change.recorded = widened(&change.recorded, ts);
+                continue;
+            }
+            let [old, new] = [filed.get_u32(), filed.get_u32()];
+            let [old, new] = [old, new].map(|length| filed.split_to(length as usize));
+            if ts < *change.written.start() {
+                change.existed = flags & EXISTED != 0;
                 change.old = (flags & HAS_OLD != 0).then_some(old);
             }
-            if ts > last {
-                (last, change.new) = (ts, (flags & HAS_NEW != 0).then_some(new));
+            if ts > *change.written.end() {
+                change.new = (flags & HAS_NEW != 0).then_some(new);
             }
+            change.written = widened(&change.written, ts);
         }
         change
     }
@@ -237,7 +287,10 @@ impl Window {
         let mut take = |change: pb::RowChange| {
             let entry = table_and_index(&change.key).filter(|of| of.1 != IndexId::PRIMARY.0);
             let Some((storage, index)) = entry else {
-                bytes += push(&mut sorter, &change)?;
+                bytes += match push_row_record(&mut sorter, &change)? {
+                    Some(size) => size,
+                    None => push(&mut sorter, &change)?,
+                };
                 return Ok(());
             };
             let later = versions.partition_point(|(group, _)| group.start().0 <= change.ts);

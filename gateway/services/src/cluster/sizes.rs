@@ -49,6 +49,10 @@ impl NodeAccess for Cluster {
         Self::has_every_feature(self)
     }
 
+    fn is_known_to_have(&self, feature: Feature) -> bool {
+        Self::is_known_to_have(self, feature)
+    }
+
     fn require_feature(
         self: Arc<Self>,
         feature: Feature,

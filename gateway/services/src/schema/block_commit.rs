@@ -13,7 +13,7 @@ use quorate_planner::catalog::store::codec::{object_in, put_table, put_version};
 use quorate_planner::catalog::store::impact::{destroys, is_of_session, is_reshaped};
 use quorate_planner::catalog::stream_records::StreamRecord;
 use quorate_planner::catalog::{
-    CatalogChange, CatalogSnapshot, TableDef, catalog_span, version_key,
+    CatalogChange, CatalogSnapshot, ObjectId, TableDef, catalog_span, version_key,
 };
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::error::{Cause, SqlError, SqlState};
@@ -62,7 +62,7 @@ impl Recorded {
     }
 }
 
-fn conflict(detail: String) -> SqlError {
+pub(super) fn conflict(detail: String) -> SqlError {
     let message = "could not serialize access due to a concurrent schema change";
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
         .with_detail(detail)
@@ -143,14 +143,15 @@ pub fn keep_reads_of_destroyed(
 
 /// Tells the stream of changes which tables a block has copied into new storage without writing to
 /// them (rule O5). Every write locks its table, or an ancestor of that. `newest` is the catalog
-/// that the commit follows.
+/// that the commit follows. The writes to a table that `is_described` have records instead.
 ///
 /// # Errors
 /// `0A000` if a publication could not send the rows of another such table anew.
-pub fn record_rewrites(
+pub(super) fn record_rewrites(
     txn: &Txn,
     (pending, newest): (&PendingSchema, &Arc<CatalogSnapshot>),
     locks: &TableLocks,
+    is_described: impl Fn(ObjectId) -> bool,
 ) -> Result<(), SqlError> {
     let CatalogView { base, whole, .. } = &pending.view;
     let held = locks.held();
@@ -170,7 +171,9 @@ pub fn record_rewrites(
             let needed = [publications::Operation::Insert, publications::Operation::Delete];
             catalog.table_by_id(id).is_some_and(|table| catalog.publishes_without(table, &needed))
         };
-        if !line.any(|table| held.contains(&(table.id, TableMode::RowExclusive))) {
+        if is_described(id)
+            || !line.any(|table| held.contains(&(table.id, TableMode::RowExclusive)))
+        {
             let database = whole.database_id(new.name.database());
             txn.write(StreamRecord::Rewritten(id).put(database, &new.storage_id.0.to_be_bytes()))?;
         } else if is_partial(whole) || is_partial(newest) {

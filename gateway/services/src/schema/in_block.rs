@@ -25,6 +25,7 @@ use super::floors::Disturbed;
 use super::holds::{Holds, Releases};
 use super::operation::Operation;
 use super::pins::Pin;
+use super::timeline::{Interval, Timeline};
 use super::view::CatalogView;
 use crate::config::ANNOUNCE_TIMEOUT;
 
@@ -35,6 +36,8 @@ pub struct PendingSchema {
     pub view: CatalogView,
     /// The changes, in order.
     pub(super) changes: Vec<Arc<Recorded>>,
+    /// Their places among the writes.
+    pub(super) timeline: Timeline,
     /// The objects that the new definitions refer to, each with the catalog that it was found in.
     pub(super) dependencies: BTreeMap<ObjectId, Arc<CatalogSnapshot>>,
     /// Whether other changes were committed after its first one.
@@ -59,6 +62,7 @@ impl PendingSchema {
         Self {
             view,
             changes: Vec::new(),
+            timeline: Timeline::default(),
             dependencies: BTreeMap::new(),
             is_rebased: false,
             needs_barrier: false,
@@ -108,6 +112,20 @@ impl PendingSchema {
             self.view.base.catalog.table_by_id(table).zip(self.view.whole.table_by_id(table));
         only_validates(op)
             && defs.is_some_and(|(committed, seen)| is_written_alike(committed, seen))
+    }
+
+    /// Notes that the later writes follow a change of a catalog.
+    fn begin_interval(&mut self, txn: &Txn, before: &CatalogSnapshot, change: &CatalogChange) {
+        let count = |catalog: &CatalogSnapshot, id| {
+            catalog.table_by_id(id).map(|table| table.recorded.truncations)
+        };
+        let is_truncated = |id: &ObjectId| {
+            count(before, *id)
+                .zip(count(&self.view.whole, *id))
+                .is_some_and(|(old, new)| old != new)
+        };
+        let truncated = change.tables.iter().copied().filter(is_truncated).collect();
+        self.timeline.begin(txn, Interval { changes: self.changes.len(), truncated });
     }
 
     /// Records a change. Its writes outside the catalog go to the transaction.
@@ -199,6 +217,7 @@ impl SchemaChanger {
             self.work_in_block(&mut block, work, author, is_online).await?;
         }
         let pending = block.pending;
+        pending.begin_interval(block.txn, &catalog, &change);
         let tables = change.tables.iter().filter_map(|id| pending.view.whole.table_by_id(*id));
         let storages = tables.map(|table| table.storage_id);
         storages

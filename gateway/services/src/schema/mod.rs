@@ -51,6 +51,8 @@ mod references;
 mod repair;
 mod statement_commit;
 pub mod step_locks;
+pub mod stream_steps;
+mod timeline;
 pub mod training;
 pub mod upgrade;
 pub mod view;

@@ -8,7 +8,7 @@ use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::syntax::locking::IsolationLevel;
 use quorate_proto::Feature;
-use quorate_services::schema::block_commit::{keep_reads_of_destroyed, record_rewrites};
+use quorate_services::schema::block_commit::keep_reads_of_destroyed;
 
 use crate::commit::HeldLocks;
 use crate::executor::Executor;
@@ -304,6 +304,8 @@ impl Executor {
             Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
             let changes = (&open.schema, &*open.usage.first_catalog);
             keep_reads_of_destroyed(&open.txn, changes, &self.txn.locks)?;
+            let steps = self.gateway.schema.record_steps(&open.txn, &open.schema, &open.holds);
+            let steps = Box::pin(steps).await?;
             if ingests {
                 Box::pin(open.txn.ingest_ahead()).await?;
             }
@@ -311,7 +313,7 @@ impl Executor {
             let written = self.gateway.schema.write_changes(writer, &open.schema, &open.holds);
             let newest = &base.insert(Box::pin(written).await?).catalog;
             if Box::pin(self.gateway.cluster.has(Feature::Replication)).await? {
-                record_rewrites(&open.txn, (&open.schema, newest), &self.txn.locks)?;
+                steps.finish(&open.txn, (&open.schema, newest), &self.txn.locks)?;
             }
         }
         let tables = &self.txn.locks;

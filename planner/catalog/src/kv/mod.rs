@@ -117,6 +117,11 @@ pub trait KvTxn: Send + Sync + Debug {
         Ok(false)
     }
 
+    /// The greatest key in a span that the transaction has written.
+    fn last_written_key(&self, _span: &Span) -> SqlResult<Option<Bytes>> {
+        Ok(None)
+    }
+
     /// The last value that the transaction has written under a key.
     fn written_value(&self, _key: &[u8]) -> SqlResult<Option<Bytes>> {
         Ok(None)

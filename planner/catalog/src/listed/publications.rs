@@ -210,6 +210,43 @@ impl CatalogSnapshot {
         })
     }
 
+    /// What each publication of a table publishes of it, with the publication's name.
+    pub fn publications_of<'a>(
+        &'a self,
+        table: &'a Arc<TableDef>,
+    ) -> impl Iterator<Item = (&'a str, Published<'a>)> {
+        let of = move |(def, publication): (&'a ListedDef, &'a Publication)| {
+            Some((def.name.local(), publication.of(self, table)?))
+        };
+        self.publications().filter_map(of)
+    }
+
+    /// All that decides whether and how the changes of a table are sent.
+    fn sent_form<'a>(&'a self, table: &'a Arc<TableDef>) -> impl PartialEq + 'a {
+        let shape = |table: &'a Arc<TableDef>| {
+            let columns = table.visible_columns().map(|column| {
+                let domain = column.domain.as_ref().map(|domain| domain.oid);
+                (column.id, &column.name, column.ty, domain, column.generated.is_some())
+            });
+            let key = table.identity().map(|identity| match identity {
+                Identity::Key(index) => Vec::from_iter(index.columns.iter().map(|of| of.column)),
+                Identity::Full => Vec::new(),
+            });
+            (&table.name, Vec::from_iter(columns), key)
+        };
+        let choice = |(name, of): (&'a str, Published<'a>)| {
+            let Publication { operations, is_via_root, .. } = of.publication;
+            (name, operations, is_via_root, shape(of.shown_as), of.columns, of.filter)
+        };
+        (shape(table), Vec::from_iter(self.publications_of(table).map(choice)))
+    }
+
+    /// Whether another catalog would send the changes of a table as this one does.
+    pub fn sends_alike(&self, other: &Self, table: ObjectId) -> bool {
+        let both = self.table_by_id(table).zip(other.table_by_id(table));
+        both.is_some_and(|(here, there)| self.sent_form(here) == other.sent_form(there))
+    }
+
     /// Checks that a consumer could find the rows that an update or a delete changes.
     ///
     /// # Errors

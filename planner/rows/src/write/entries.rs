@@ -57,7 +57,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn unique_key(&self) -> Option<&Bytes> {
+    pub(super) fn unique_key(&self) -> Option<&Bytes> {
         self.pair.as_ref().filter(|_| self.is_unique).map(|(key, _)| key)
     }
 

@@ -28,6 +28,58 @@ fn subtype(ty: PgType) -> Option<Subtype> {
     }
 }
 
+/// The keys of the columns in an entry of an index.
+pub(super) fn column_keys<'e>(
+    table: &TableDef,
+    index: &IndexDef,
+    entry: &'e [u8],
+) -> SqlResult<Vec<&'e [u8]>> {
+    let mut rest = split_table_key(entry).ok_or_else(|| SqlError::corrupt("a short key"))?.2;
+    let key = |column: &ColumnDef| {
+        let all = rest;
+        rest = keyenc::decode(rest, column.ty)?.1;
+        Ok(&all[..all.len() - rest.len()])
+    };
+    index.columns.iter().filter_map(|column| table.part(column.column)).map(key).collect()
+}
+
+/// Whether the rows of two entries of one group conflict.
+pub(super) fn entries_conflict(
+    table: &TableDef,
+    (index, exclusion): (&IndexDef, &Exclusion),
+    entries: [&[u8]; 2],
+) -> SqlResult<bool> {
+    let [these, those] = entries.map(|entry| column_keys(table, index, entry));
+    let columns = index.columns.iter().filter_map(|column| table.part(column.column));
+    let parts = exclusion.parts.iter().zip(columns);
+    for (((operator, _), column), keys) in parts.zip(these?.into_iter().zip(those?)) {
+        let holds = match (operator, subtype(column.ty)) {
+            _ if keys.0 == [keyenc::NULL] || keys.1 == [keyenc::NULL] => false,
+            (Operator::Overlaps | Operator::Adjacent, Some(of)) => ranges_meet(
+                *operator,
+                &RangeSet::from_key(of, keys.0)?,
+                &RangeSet::from_key(of, keys.1)?,
+            ),
+            (Operator::Differs, _) => keys.0 != keys.1,
+            _ => true,
+        };
+        if !holds {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Whether two ranges overlap, or are adjacent.
+fn ranges_meet(operator: Operator, one: &RangeSet, other: &RangeSet) -> bool {
+    match operator {
+        Operator::Adjacent => {
+            one.hull().zip(other.hull()).is_some_and(|(new, old)| new.1 == old.0 || old.1 == new.0)
+        }
+        _ => !one.intersection(other).0.is_empty(),
+    }
+}
+
 /// A search for a row that conflicts with some values.
 pub(super) struct Search<'a> {
     table: &'a TableDef,
@@ -65,14 +117,7 @@ impl<'a> Search<'a> {
 
     /// The keys of the columns of an entry.
     fn keys_of<'e>(&self, entry: &'e [u8]) -> SqlResult<Vec<&'e [u8]>> {
-        let mut rest = split_table_key(entry).ok_or_else(|| SqlError::corrupt("a short key"))?.2;
-        let key = |column: &&ColumnDef| {
-            let all = rest;
-            let after = keyenc::decode(rest, column.ty)?.1;
-            rest = after;
-            Ok(&all[..all.len() - after.len()])
-        };
-        self.columns.iter().map(key).collect()
+        column_keys(self.table, self.index, entry)
     }
 
     /// Whether a row of the group with these keys conflicts with the values.
@@ -80,14 +125,9 @@ impl<'a> Search<'a> {
         for (place, (operator, _)) in self.exclusion.parts.iter().enumerate() {
             let holds = match (operator, subtype(self.columns[place].ty)) {
                 _ if keys[place] == [keyenc::NULL] => false,
-                (Operator::Overlaps, Some(of)) => {
+                (Operator::Overlaps | Operator::Adjacent, Some(of)) => {
                     let set = RangeSet::from_bytes(of, self.values[place].bytes()?)?;
-                    !set.intersection(&RangeSet::from_key(of, keys[place])?).0.is_empty()
-                }
-                (Operator::Adjacent, Some(of)) => {
-                    let hull = RangeSet::from_bytes(of, self.values[place].bytes()?)?.hull();
-                    let both = hull.zip(RangeSet::from_key(of, keys[place])?.hull());
-                    both.is_some_and(|(new, old)| new.1 == old.0 || old.1 == new.0)
+                    ranges_meet(*operator, &set, &RangeSet::from_key(of, keys[place])?)
                 }
                 (Operator::Differs, _) => keys[place] != self.keys[place],
                 _ => true,

@@ -8,6 +8,7 @@
 //!   them when the statement has buffered its writes. `foreign`, `unique` and `exclusion` know the
 //!   keys, and `routing` the partitions of a parent; `claims` waits for the other writers of a key.
 //! * `overflow` moves the writes of a large statement to disk, and `event_list` its events.
+//! * `streamed` records for the stream of changes what a commit would not show.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 
 mod actions;
@@ -27,6 +28,7 @@ mod routing;
 pub mod row_ids;
 pub mod shape;
 mod spare;
+mod streamed;
 pub mod triggers;
 mod unique;
 mod untouched;
@@ -43,13 +45,12 @@ use key_set::Keys;
 use quorate_bind::tree::{Action, Effect, Modify};
 use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
 use quorate_catalog::listed::publications::Operation;
-use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::row::Encoding;
 use quorate_catalog::row::describe::describe_written;
-use quorate_catalog::stream_records::StreamRecord;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use streamed::Streamed;
 pub(crate) use writer::Writer;
 
 use crate::Run;
@@ -62,12 +63,8 @@ pub struct Target {
     pub def: Arc<TableDef>,
     /// Whether a unique key has a column with a collation.
     has_collated_key: bool,
-    /// Whether a publication has the table's inserts.
-    is_published: bool,
-    /// A row must keep its key, because the stream would send a delete and an insert.
-    keeps_keys: bool,
-    /// A deleted key must stay free, because the stream would send an update.
-    keeps_deletions: bool,
+    /// How the table is published, if it is.
+    streamed: Option<Streamed>,
     /// Encodes a row as a key and a value.
     pub encoding: Encoding,
     references: References,
@@ -87,9 +84,7 @@ impl Target {
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
             has_collated_key: has_collated_key(def),
-            is_published: false,
-            keeps_keys: false,
-            keeps_deletions: false,
+            streamed: None,
             references: References::default(),
         })
     }
@@ -112,10 +107,7 @@ impl Target {
             }
         }
         Ok(Self {
-            keeps_keys: planning.catalog.publishes_without(def, &Operation::OF_ROWS),
-            keeps_deletions: (planning.catalog)
-                .publishes_without(def, &[Operation::Insert, Operation::Update]),
-            is_published: planning.catalog.publishing(def, Operation::Insert).next().is_some(),
+            streamed: Streamed::of(planning.catalog, def),
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
             has_collated_key: has_collated_key(def),
@@ -160,6 +152,7 @@ pub(crate) struct Pending {
     spilled: quorate_spill::Spill,
     /// The memory that the transaction knows of.
     charged: usize,
+    recorded: streamed::Recorded,
 }
 
 fn duplicate(catalog: &CatalogSnapshot, key: &[u8], writes: &Writes) -> SqlError {
@@ -228,16 +221,6 @@ command"
         let hint = "Consider using an AFTER trigger instead of a BEFORE trigger to propagate \
 changes to other rows.";
         Err(SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).with_hint(hint))
-    }
-
-    /// Keeps a row for the stream of changes, if the transaction that deletes it has inserted it.
-    fn keep_passing_row(&mut self, key: &Bytes, run: &Run) -> SqlResult<()> {
-        let Some(value) = run.txn.inserted_value(key)? else { return Ok(()) };
-        let id = row_ids::row_id(run.session.clock_us());
-        let record = StreamRecord::PassingRow { key: key.clone(), value };
-        let write = record.put(id_of(run.catalog.database()), id.bytes()?);
-        self.writes.put(write.key, write.value.unwrap_or_default(), false);
-        Ok(())
     }
 
     /// Claims the unique keys of a row. A second row of the statement with one of them is refused.

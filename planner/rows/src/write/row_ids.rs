@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_types::keyenc::Datum;
 
+const PER_MICROSECOND: u64 = 256;
+
 /// Consecutive ids that no other row has.
 #[derive(Debug)]
 pub struct RowIds {
@@ -18,7 +20,6 @@ impl RowIds {
     /// Reserves ids for so many rows. They sort after all that were reserved before.
     pub fn reserve(now_us: i64, rows: usize) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        const PER_MICROSECOND: u64 = 256;
         let now = u64::try_from(now_us).unwrap_or(0) * PER_MICROSECOND;
         let advance = |next: u64| Some(next.max(now) + rows as u64);
         let taken = NEXT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, advance);
@@ -36,4 +37,9 @@ impl RowIds {
 /// The id for a single row.
 pub fn row_id(now_us: i64) -> Datum<'static> {
     RowIds::reserve(now_us, 1).take()
+}
+
+/// A time whose ids sort after an id.
+pub fn micros_after(id: u128) -> i64 {
+    ((id >> 64) as u64 / PER_MICROSECOND + 1).cast_signed()
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_bind::tree::{self, Command, Effect, Guarded};
 use quorate_catalog::kv::{LockStrength, RowLock};
-use quorate_catalog::listed::publications::partly_published;
 use quorate_catalog::triggers::{Timing, TriggerEvent};
 use quorate_catalog::{IndexId, TableDef};
 use quorate_functions::session::SessionValue;
@@ -590,10 +589,7 @@ impl Writer {
         match (stays, &new) {
             (Some(row), _) => {
                 let after = self.leaves[leaf].stamped_entries(row, frame)?;
-                if target.keeps_keys && after[0].pair.as_ref().is_some_and(|new| new.0 != key) {
-                    let change = "changing a primary key or a shard key";
-                    return Err(partly_published(change, &target.def));
-                }
+                pending.stream_update(target, [&before, &after], frame.run()?)?;
                 if has_triggers {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
@@ -603,6 +599,7 @@ impl Writer {
                 pending.writes.update(before, after);
             }
             (None, Some((other, row))) => {
+                pending.stream_delete(target, &before, frame.run()?)?;
                 pending.writes.delete(before);
                 let target = &self.leaves[*other].target;
                 let entries = self.leaves[*other].stamped_entries(row, frame)?;
@@ -611,9 +608,7 @@ impl Writer {
                 self.leaves[*other].usage.wrote(Figure::Inserts);
             }
             (None, None) => {
-                if target.is_published {
-                    pending.keep_passing_row(key, frame.run()?)?;
-                }
+                pending.stream_delete(target, &before, frame.run()?)?;
                 pending.writes.delete(before);
             }
         }
@@ -740,12 +735,7 @@ impl Pending {
         entries: Entries,
         frame: &Frame,
     ) -> SqlResult<()> {
-        if target.keeps_deletions
-            && let Some((key, _)) = &entries[0].pair
-            && (self.has_changed(key)? || frame.run()?.txn.has_deleted(key)?)
-        {
-            return Err(partly_published("inserting a key that was just deleted", &target.def));
-        }
+        self.stream_insert(target, &entries, frame.run()?)?;
         self.claim(target, &entries, &frame.run()?.catalog)?;
         self.events.written(&target.def, target.enforced(frame)?, row, None)?;
         if let Some(place) = frame.input_row {

@@ -1,0 +1,265 @@
+//! Records the changes of a published table that the versions of a commit cannot show (rule O5).
+//!
+//! A commit has the last value of each key. That suffices for a row that keeps its unique keys. A
+//! change of one, a key that is deleted and inserted again, and a row that is inserted and deleted
+//! again each get a record, which has the order of the statements.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_catalog::features::Feature;
+use quorate_catalog::listed::publications::{Operation, partly_published};
+use quorate_catalog::roles::defaults::id_of;
+use quorate_catalog::stream_records::{Order, RowRecord, Step, StreamRecord, id_in, records_of};
+use quorate_catalog::{CatalogSnapshot, IndexId, ObjectId, TableDef};
+use quorate_types::error::{SqlError, SqlResult};
+
+use super::entries::{Entries, Entry};
+use super::exclusion::{column_keys, entries_conflict};
+use super::row_ids::{micros_after, row_id};
+use super::{Pending, Target};
+use crate::Run;
+
+/// The most rows of one group of an exclusion constraint that a statement may move. Each is
+/// compared with the earlier ones.
+const MOVES_IN_GROUP_MAX: usize = 2_000;
+/// The same for all groups, whose entries stay in memory.
+const MOVES_MAX: usize = 200_000;
+
+/// How a table is published.
+#[derive(Debug)]
+pub(super) struct Streamed {
+    /// A publication lacks some kinds of changes or some rows, so the net effect of two changes of
+    /// a row is not what its consumer would get. Each change after the first has a record.
+    is_selective: bool,
+    /// Before format 39: a row must keep its key, which would be sent as a delete and an insert.
+    keeps_keys: bool,
+    /// Before format 39: a deleted key must stay free, because an update would be sent.
+    keeps_deletions: bool,
+}
+
+impl Streamed {
+    /// `None` if no publication has the table.
+    pub fn of(catalog: &CatalogSnapshot, table: &Arc<TableDef>) -> Option<Self> {
+        catalog.publications_of(table).next()?;
+        let keeps_keys = catalog.publishes_without(table, &Operation::OF_ROWS);
+        let is_filtered = catalog.publications_of(table).any(|(_, of)| of.filter.is_some());
+        Some(Self {
+            is_selective: keeps_keys || is_filtered,
+            keeps_keys,
+            keeps_deletions: catalog
+                .publishes_without(table, &[Operation::Insert, Operation::Update]),
+        })
+    }
+}
+
+/// What a statement has recorded.
+#[derive(Debug, Default)]
+pub(super) struct Recorded {
+    /// The id of the first record.
+    first: Option<u128>,
+    /// The entries of exclusion constraints that rows have left and taken, by their groups.
+    moves: BTreeMap<(ObjectId, IndexId, Vec<u8>), [Vec<Bytes>; 2]>,
+    move_count: usize,
+}
+
+/// How an update depends on the earlier rows of its statement. A statement checks its constraints
+/// at its end, and a subscriber after each row.
+#[derive(Debug, Default)]
+struct Dependence {
+    /// One of them has taken a value that this row gives up.
+    is_overtaken: bool,
+    /// This row takes a value that one of them has given up.
+    follows: bool,
+}
+
+fn unordered(what: &str, table: &TableDef) -> SqlError {
+    let name = table.name.local();
+    SqlError::unsupported(format_args!("an update that {what} of the published table \"{name}\""))
+        .with_detail("A subscriber applies one row after the other, and checks each.")
+        .with_hint("Use several statements, or make the constraint deferrable.")
+}
+
+impl Recorded {
+    /// Notes that a row leaves one entry of an exclusion constraint, and takes another.
+    fn note_move(
+        &mut self,
+        table: &TableDef,
+        entries: [&Entry; 2],
+        found: &mut Dependence,
+    ) -> SqlResult<()> {
+        let index = table.indexes.iter().find(|index| index.id == entries[0].index);
+        let Some((index, exclusion)) = index.and_then(|of| Some((of, of.exclusion.as_ref()?)))
+        else {
+            return Ok(());
+        };
+        let mut noted = Vec::new();
+        for (side, entry) in entries.into_iter().enumerate() {
+            let Some((key, _)) = &entry.pair else { continue };
+            let equal = column_keys(table, index, key)?[..exclusion.equal()].concat();
+            let group = (table.id, index.id, equal);
+            let others = self.moves.get(&group).map_or(&[][..], |both| &both[1 - side]);
+            if others.len() >= MOVES_IN_GROUP_MAX || self.move_count >= MOVES_MAX {
+                return Err(unordered("moves so many rows under an exclusion constraint", table));
+            }
+            for other in others {
+                let conflicts = entries_conflict(table, (index, exclusion), [key, other])?;
+                *[&mut found.is_overtaken, &mut found.follows][side] |= conflicts;
+            }
+            noted.push((group, side, Bytes::copy_from_slice(key)));
+        }
+        for (group, side, key) in noted {
+            self.moves.entry(group).or_default()[side].push(key);
+        }
+        self.move_count += 1;
+        Ok(())
+    }
+}
+
+fn has_records(run: &Run) -> bool {
+    run.session.is_known_to_have(Feature::OrderedChanges)
+}
+
+fn stored_pair(entries: &Entries) -> SqlResult<&(Bytes, Bytes)> {
+    entries[0].pair.as_ref().ok_or_else(|| SqlError::internal("a row without its key"))
+}
+
+/// The unique keys that only the first of two forms of a row has.
+fn keys_only_in<'e>(these: &'e [Entry], those: &'e [Entry]) -> impl Iterator<Item = &'e Bytes> {
+    these.iter().enumerate().filter_map(|(place, entry)| {
+        entry.unique_key().filter(|key| those.get(place).and_then(Entry::unique_key) != Some(key))
+    })
+}
+
+impl Pending {
+    /// Adds a record. `make` gets the id of the statement's first one.
+    fn record(&mut self, run: &Run, make: impl FnOnce(u128) -> StreamRecord) -> SqlResult<()> {
+        let database = id_of(run.catalog.database());
+        let mut now_us = run.session.clock_us();
+        // A node with another clock may have run an earlier statement of the transaction.
+        if self.recorded.first.is_none()
+            && let Some(last) = run.txn.last_written_key(&records_of(database))?
+        {
+            now_us = now_us.max(micros_after(id_in(&last)));
+        }
+        let id = row_id(now_us);
+        let id = id.bytes()?;
+        let write = make(*self.recorded.first.get_or_insert(id_in(id))).put(database, id);
+        self.writes.put(write.key, write.value.unwrap_or_default(), false);
+        Ok(())
+    }
+
+    fn record_row(
+        &mut self,
+        (old_key, new): (Option<&Bytes>, Option<&(Bytes, Bytes)>),
+        order: fn(u128) -> Order,
+        run: &Run,
+    ) -> SqlResult<()> {
+        let old = old_key.map(|key| run.txn.written_value(key)).transpose()?.flatten();
+        self.record(run, |first| {
+            let old_key = old_key.cloned();
+            let new = new.cloned();
+            StreamRecord::Row(RowRecord {
+                step: Step::LAST,
+                order: order(first),
+                old_key,
+                old,
+                new,
+            })
+        })
+    }
+
+    /// Whether an earlier row of the statement has taken a key that this one gives up only now.
+    fn is_overtaken(&self, before: &[Entry], after: &[Entry]) -> SqlResult<bool> {
+        let mut released = keys_only_in(before, after).filter(|_| !self.is_eager);
+        released.try_fold(false, |is_taken, key| Ok(is_taken || self.has_claimed(key)?))
+    }
+
+    /// Precedes the insert of a row.
+    pub(super) fn stream_insert(
+        &mut self,
+        target: &Target,
+        row: &Entries,
+        run: &Run,
+    ) -> SqlResult<()> {
+        let Some(streamed) = &target.streamed else { return Ok(()) };
+        let new @ (key, _) = stored_pair(row)?;
+        match self.has_changed(key)? || run.txn.has_deleted(key)? {
+            true if has_records(run) => self.record_row((None, Some(new)), |_| Order::InTurn, run),
+            true if streamed.keeps_deletions => {
+                Err(partly_published("inserting a key that was just deleted", &target.def))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Precedes the delete of a row.
+    pub(super) fn stream_delete(
+        &mut self,
+        target: &Target,
+        row: &Entries,
+        run: &Run,
+    ) -> SqlResult<()> {
+        let Some(streamed) = &target.streamed else { return Ok(()) };
+        let (key, _) = stored_pair(row)?;
+        let inserted = run.txn.inserted_value(key)?;
+        if !has_records(run) {
+            let Some(value) = inserted else { return Ok(()) };
+            return self.record(run, |_| StreamRecord::PassingRow { key: key.clone(), value });
+        }
+        let is_hidden = inserted.is_some()
+            || streamed.is_selective && run.txn.written_value(key)?.is_some()
+            || self.is_overtaken(&row[..1], &[])?;
+        if !is_hidden {
+            return Ok(());
+        }
+        let order: fn(u128) -> Order =
+            if self.is_overtaken(row, &[])? { Order::Early } else { |_| Order::InTurn };
+        self.record_row((Some(key), None), order, run)
+    }
+
+    /// Precedes the update of a row, and the claim of its new keys.
+    pub(super) fn stream_update(
+        &mut self,
+        target: &Target,
+        [before, after]: [&Entries; 2],
+        run: &Run,
+    ) -> SqlResult<()> {
+        let Some(streamed) = &target.streamed else { return Ok(()) };
+        let (key, _) = stored_pair(before)?;
+        let new = stored_pair(after)?;
+        if !has_records(run) {
+            return match streamed.keeps_keys && new.0 != key {
+                true => Err(partly_published("changing a primary key or a shard key", &target.def)),
+                false => Ok(()),
+            };
+        }
+        let excludes = |entry: &Entry| {
+            let index = target.def.indexes.iter().find(|index| index.id == entry.index);
+            index.is_some_and(|of| of.exclusion.is_some() && !of.unique && of.deferred.is_none())
+        };
+        let pairs = before.iter().zip(after);
+        let mut moves = pairs.filter(|(old, new)| excludes(old) && old.pair != new.pair).peekable();
+        let has_other_keys =
+            keys_only_in(before, after).chain(keys_only_in(after, before)).next().is_some();
+        let is_repeated = streamed.is_selective && run.txn.written_value(key)?.is_some();
+        if !(moves.peek().is_some() || has_other_keys || is_repeated) {
+            return Ok(());
+        }
+        let mut taken = keys_only_in(after, before);
+        let mut found = Dependence {
+            is_overtaken: self.is_overtaken(before, after)?,
+            follows: taken.try_fold(false, |any, key| self.deletes(key).map(|is| any || is))?,
+        };
+        for (old, new) in moves.filter(|_| !self.is_eager) {
+            self.recorded.note_move(&target.def, [old, new], &mut found)?;
+        }
+        let order: fn(u128) -> Order = match found {
+            Dependence { is_overtaken: false, .. } => |_| Order::InTurn,
+            Dependence { follows: false, .. } => Order::Early,
+            _ => return Err(unordered("exchanges unique values between rows", &target.def)),
+        };
+        self.record_row((Some(key), Some(new)), order, run)
+    }
+}
