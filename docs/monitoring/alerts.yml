@@ -97,6 +97,11 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "A subscription applies no changes, and its publisher keeps them. See SHOW SUBSCRIPTIONS."}
+      - alert: QuorateSubscriptionMissesRows
+        expr: max(delta(quorate_subscriptions_missing_rows[6h])) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "A subscription has found no row for a change, so it differs from its publisher. See SHOW SUBSCRIPTIONS."}
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

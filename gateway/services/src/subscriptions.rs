@@ -78,7 +78,7 @@ pub struct Progress {
 /// How far a table is copied. It commits with the rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableState {
-    /// The local table, by which it is found after a rename; `None` after a restore.
+    /// The local table, whatever its name. An earlier release may have left it out.
     #[serde(default)]
     pub table: Option<ObjectId>,
     /// The only worker that may copy it.
@@ -87,6 +87,16 @@ pub struct TableState {
     pub rows: u64,
     /// Set once the table has all transactions that commit before this position; 0 without a copy.
     pub position: Option<u64>,
+}
+
+/// The state of a local table among those of a subscription. A name counts only without an id.
+pub fn state_of<'s>(
+    states: &'s BTreeMap<QualifiedName, TableState>,
+    (name, table): (&QualifiedName, ObjectId),
+) -> Option<&'s TableState> {
+    let named = |id| states.get(name).filter(|state| state.table == id);
+    let renamed = || states.values().find(|state| state.table == Some(table));
+    named(Some(table)).or_else(renamed).or_else(|| named(None))
 }
 
 /// The node that runs a subscription.
@@ -117,7 +127,7 @@ pub struct Status {
     pub apply_errors: u64,
     /// The number of errors while copying tables.
     pub copy_errors: u64,
-    /// The updates and deletes that have found no row.
+    /// The updates and deletes that have found no row, and the changes of tables that are gone.
     pub missing_rows: u64,
 }
 
@@ -130,7 +140,7 @@ pub struct Subscription {
     pub progress: Progress,
     /// The status.
     pub status: Status,
-    /// The tables whose changes are applied.
+    /// The tables whose changes are applied, by the names that they had at the last refresh.
     pub tables: BTreeMap<QualifiedName, TableState>,
 }
 
@@ -300,6 +310,11 @@ async fn all(txn: &dyn KvTxn) -> SqlResult<Vec<Subscription>> {
 
 /// The subscriptions for a backup, whose transaction has read the whole catalog.
 pub async fn saved(txn: &dyn KvTxn, catalog: &CatalogSnapshot) -> SqlResult<Vec<Saved>> {
+    // A restore finds a table by its name.
+    let under_its_name = |(name, state): (QualifiedName, TableState)| match state.table {
+        Some(id) => Some((catalog.table_by_id(id)?.name.without_database(), state)),
+        None => Some((name, state)),
+    };
     let save = |Subscription { definition, progress, tables, .. }| {
         let mut names = catalog.databases();
         let database = names.find(|name| catalog.database_id(Some(name)) == definition.database);
@@ -308,7 +323,7 @@ pub async fn saved(txn: &dyn KvTxn, catalog: &CatalogSnapshot) -> SqlResult<Vec<
             owner: catalog.access().name_of(definition.owner).to_owned(),
             definition: Definition { password: None, is_enabled: false, ..definition },
             position: progress.position,
-            tables: tables.into_iter().collect(),
+            tables: tables.into_iter().filter_map(under_its_name).collect(),
         }
     };
     Ok(all(txn).await?.into_iter().map(save).collect())
@@ -440,8 +455,9 @@ impl Subscriptions {
 
     /// Stores a subscription of a backup, unless its name is taken. It is disabled, because the
     /// cluster of the backup may still use the slot.
-    pub async fn restore(&self, saved: Saved, catalog: &CatalogSnapshot) -> SqlResult<()> {
+    pub async fn restore(&self, saved: Saved, catalog: &Arc<CatalogSnapshot>) -> SqlResult<()> {
         let Saved { definition, database, owner, position, tables } = saved;
+        let restored = catalog.of(&database.as_deref().map(Arc::from));
         let database = catalog.database_id(database.as_deref());
         let owner = catalog.access().role_named(&owner);
         let owner = owner.map_or(quorate_planner::catalog::roles::FIRST, |role| role.id);
@@ -449,7 +465,9 @@ impl Subscriptions {
         let mut new = Subscription::new(Definition { id, database, owner, ..definition });
         new.progress.position = position;
         new.tables.extend(tables);
-        new.tables.values_mut().for_each(|state| state.table = None);
+        for (name, state) in &mut new.tables {
+            state.table = restored.table(name).map(|table| table.id);
+        }
         self.change((database, &new.definition.name), |stored| {
             stored.get_or_insert_with(|| new.clone());
             Ok(())

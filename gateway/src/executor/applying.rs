@@ -39,6 +39,14 @@ impl Executor {
         self.planner_settings.replicates = true;
     }
 
+    /// Lets checks and triggers find the names that they find in the database's other sessions. No
+    /// schema can hide a built-in name.
+    pub(crate) fn search_as_applications_do(&mut self) -> SqlResult<()> {
+        let usual = self.settings.get("search_path")?;
+        let parts = ["pg_catalog", usual.trim(), "public"].into_iter().filter(|of| !of.is_empty());
+        self.settings.set_at_start("search_path", &Vec::from_iter(parts).join(", "))
+    }
+
     /// The newest catalog of the session's database that this node has.
     pub(crate) fn newest_catalog(&self) -> Arc<CatalogSnapshot> {
         self.gateway.catalog().current().of(&self.client.home)

@@ -192,6 +192,9 @@ impl Scrape {
             "Subscriptions that stand at an error.",
             failing as f64,
         );
+        let missing: u64 = subscriptions.iter().map(|(_, status)| status.missing_rows).sum();
+        let help = "Changes that the subscriptions have found no row or no table for.";
+        scrape.gauge("subscriptions_missing_rows", help, missing as f64);
         if let Some(certs) = tls::node_certs() {
             let expiry =
                 certs.configs().validity.map(|validity| (validity.name, validity.not_after as f64));

@@ -23,14 +23,13 @@ use crate::executor::Hello;
 const STATEMENTS_MAX: usize = 1_000;
 
 /// A replayed or forwarded transaction would lack the write of the progress, so both are off.
-const SETTINGS: [(&str, &str); 11] = [
+const SETTINGS: [(&str, &str); 10] = [
     ("role", "none"),
     ("session_replication_role", "replica"),
     ("quorate.repeat_transactions", "off"),
     ("quorate.forward_statements", "off"),
     ("statement_timeout", "0"),
     ("lock_timeout", "0"),
-    ("search_path", "pg_catalog, public"),
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO, MDY"),
     ("IntervalStyle", "postgres"),
@@ -61,6 +60,7 @@ impl Applier {
         let mut session = Session::open(gateway.clone(), hello)?;
         session.executor.client.is_internal = true;
         session.executor.apply_changes();
+        session.executor.search_as_applications_do()?;
         Ok(Self { session, prepared: BTreeMap::new() })
     }
 

@@ -17,7 +17,7 @@ use quorate_replication::incoming::pending::Pending;
 use quorate_replication::incoming::publisher::{self, Publisher, SILENCE_MAX, failure, quoted};
 use quorate_replication::incoming::table::{Table, has_replica_triggers, local};
 use quorate_replication::position::Lsn;
-use quorate_services::subscriptions::{Progress, Subscription, TableState};
+use quorate_services::subscriptions::{Progress, Subscription, TableState, state_of};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::worker::Worker;
@@ -91,6 +91,18 @@ struct Batch {
     missing_rows: u64,
     /// The tables as the catalog had them in this batch.
     tables: BTreeMap<u32, Arc<Table>>,
+    standings: BTreeMap<u32, Standing>,
+}
+
+/// What the subscription has to do with the local table of a published one's name.
+#[derive(Clone, Copy)]
+enum Standing {
+    /// It has all transactions that commit before this position.
+    Copied(u64),
+    /// It waits for a refresh, as in PostgreSQL.
+    New,
+    /// The same, but the subscription has followed another table under that name.
+    Replaced,
 }
 
 struct Applying<'w> {
@@ -175,18 +187,28 @@ impl Applying<'_> {
         if self.progress.skip == Some(self.last.0) {
             return Ok(None);
         }
-        let state = match self.states.get(&relation.name) {
-            Some(state) => Some(state),
+        let standing = match self.batch.standings.get(&number) {
+            Some(known) => *known,
             None => {
-                // The table may have been renamed on both sides.
-                let id = Some(local(&self.session.catalog(), &relation.name)?.id);
-                self.states.values().find(|state| state.table == id)
+                let name = &relation.name;
+                let state =
+                    state_of(&self.states, (name, local(&self.session.catalog(), name)?.id));
+                *self.batch.standings.entry(number).or_insert(
+                    match state.and_then(|of| of.position) {
+                        Some(position) => Standing::Copied(position),
+                        None if self.states.contains_key(name) => Standing::Replaced,
+                        None => Standing::New,
+                    },
+                )
             }
         };
-        match state.and_then(|state| state.position) {
-            Some(copied) if self.last.0 >= copied => {}
-            // As in PostgreSQL, a new table waits for a refresh.
-            _ => return Ok(None),
+        match standing {
+            Standing::Copied(position) if self.last.0 >= position => {}
+            Standing::Copied(_) | Standing::New => return Ok(None),
+            Standing::Replaced => {
+                self.batch.missing_rows += 1;
+                return Ok(None);
+            }
         }
         if let Some(table) = self.batch.tables.get(&number) {
             return Ok(Some(table.clone()));
@@ -253,6 +275,7 @@ impl Applying<'_> {
                 {
                     self.flush().await?;
                     self.batch.tables.remove(&number);
+                    self.batch.standings.remove(&number);
                 }
             }
             Event::Row(number, change) => {

@@ -13,7 +13,7 @@ use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_replication::incoming::messages::Relation;
 use quorate_replication::incoming::publisher::{Published, Publisher, failure, quoted};
-use quorate_replication::incoming::table::{Table, copy_statement};
+use quorate_replication::incoming::table::{Table, copy_statement, local};
 use quorate_replication::position::Lsn;
 use quorate_services::subscriptions::{Subscription, TableState};
 use tokio::sync::mpsc;
@@ -29,6 +29,8 @@ const COPIERS: usize = 4;
 const CHUNK_BYTES: u64 = 256 << 20;
 /// The size in which rows are passed to the session.
 const PIECE_BYTES: usize = 256 << 10;
+
+const REFRESH: &str = "Run ALTER SUBSCRIPTION … REFRESH PUBLICATION.";
 
 struct Job {
     name: QualifiedName,
@@ -100,6 +102,12 @@ impl Copier {
         let name = job.name.clone();
         let columns = job.published.columns.iter().map(|column| (column.clone(), false)).collect();
         let table = Table::new(&self.session.catalog(), &Relation { name: name.clone(), columns })?;
+        let id = local(&self.session.catalog(), &name)?.id;
+        if job.state.table.is_some_and(|subscribed| subscribed != id) {
+            let message = "another table has got this name since the last refresh";
+            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+            return Err(SqlError::new(state, message).with_hint(REFRESH));
+        }
         let statement = copy_statement(&name, &job.published.columns)?;
         if job.state.rows > 0 {
             self.empty(job).await?;
@@ -147,8 +155,7 @@ pub(super) async fn all(
     for (name, state) in stored.tables.into_iter().filter(|(_, state)| state.position.is_none()) {
         let published = published.remove(&name).ok_or_else(|| {
             let message = format!("table \"{}\" is no longer published", name.dotted());
-            let hint = "Run ALTER SUBSCRIPTION … REFRESH PUBLICATION.";
-            SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint(hint)
+            SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint(REFRESH)
         })?;
         jobs.push(Job { name, published, state });
     }

@@ -48,8 +48,11 @@ pub struct SubscriptionRow {
     /// The number of errors while copying tables.
     pub copy_errors: u64,
     /// The tables, each with the letter of its state and the position of its copy.
-    pub tables: Vec<(QualifiedName, &'static str, Option<u64>)>,
+    pub tables: Vec<(SubscribedTable, &'static str, Option<u64>)>,
 }
+
+/// The name of a table, which counts only if its id is not known.
+pub type SubscribedTable = (QualifiedName, Option<ObjectId>);
 
 /// A session's access to the subscriptions.
 pub trait SubscriptionAccess: fmt::Debug + Send + Sync {
@@ -97,8 +100,9 @@ pub(super) async fn tables(session: &SessionValues, table: &SystemTable) -> SqlR
     let mut found = Vec::new();
     for row in all(session).await? {
         let is_here = catalog.database() == On::Database(row.database);
-        for (name, state, position) in row.tables.into_iter().filter(|_| is_here) {
-            found.extend(catalog.table(&name).map(|def| (row.id, def.id, state, position)));
+        for ((name, id), state, position) in row.tables.into_iter().filter(|_| is_here) {
+            let table = id.map_or_else(|| catalog.table(&name), |id| catalog.table_by_id(id));
+            found.extend(table.map(|def| (row.id, def.id, state, position)));
         }
     }
     Ok(rows(&found, table, |(subscription, relation, state, position), column| match column {

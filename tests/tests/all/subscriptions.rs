@@ -300,3 +300,39 @@ async fn another_node_takes_over_and_every_change_is_applied_once() {
     run(&source, "INSERT INTO log VALUES (-1)").await;
     wait_until_equal((&source, "TABLE log"), (&here, "log")).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscription_follows_tables_and_not_their_names() {
+    let _permit = permit::busy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let [source, here] = [connect(&postgres.url()).await, connect(demo.url()).await];
+    // The owner has no right on the type's schema, and the check needs the database's path.
+    let tables = "CREATE ROLE app; CREATE SCHEMA types; CREATE TYPE types.mood AS ENUM ('ok');
+        CREATE SCHEMA rules AUTHORIZATION app;
+        CREATE FUNCTION rules.least_id() RETURNS int RETURN 0;
+        CREATE FUNCTION fits(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN $1 > least_id(); END';
+        SET search_path = public, rules;
+        CREATE TABLE a (id int PRIMARY KEY CHECK (fits(id)), m types.mood); ALTER TABLE a OWNER TO app;
+        CREATE TABLE b (LIKE a INCLUDING ALL)";
+    run(&source, tables).await;
+    run(&here, tables).await;
+    run(&here, "ALTER DATABASE quorate SET search_path = public, rules").await;
+    run(&source, "INSERT INTO a VALUES (1), (2); CREATE PUBLICATION p FOR TABLE a").await;
+    let url = postgres.url();
+    run(&here, &format!("CREATE SUBSCRIPTION s CONNECTION '{url}' PUBLICATION p")).await;
+    run(&source, "UPDATE a SET m = 'ok'").await;
+    wait_until_equal((&source, "TABLE a"), (&here, "a")).await;
+    run(&here, "ALTER TABLE a RENAME TO c; ALTER TABLE b RENAME TO a").await;
+    let followed = "SELECT string_agg(srrelid::regclass::text, ' ') FROM pg_subscription_rel";
+    assert_eq!(text(&here, followed).await, "c");
+    wait_until_async("a change is missed", LIMIT, async || {
+        run(&source, "INSERT INTO a SELECT max(id) + 1 FROM a").await;
+        shown(&here, "missing_rows").await != "0"
+    })
+    .await;
+    run(&here, "TRUNCATE a").await;
+    run(&here, "ALTER SUBSCRIPTION s REFRESH PUBLICATION").await;
+    wait_until_equal((&source, "TABLE a"), (&here, "a")).await;
+    assert_eq!(text(&here, followed).await, "a");
+}

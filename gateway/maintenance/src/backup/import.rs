@@ -205,7 +205,7 @@ impl Restores {
     async fn restore_subscriptions(&self, all: Vec<Saved>) -> Result<(), SqlError> {
         let subscriptions = Subscriptions::new(&self.kv, &self.cluster);
         for saved in all {
-            subscriptions.restore(saved, &*self.catalog.refresh().await?).await?;
+            subscriptions.restore(saved, &self.catalog.refresh().await?).await?;
         }
         Ok(())
     }

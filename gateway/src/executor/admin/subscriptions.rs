@@ -22,7 +22,7 @@ use quorate_replication::incoming::table::local;
 use quorate_replication::position::Lsn;
 use quorate_replication::slots::check_name;
 use quorate_services::subscriptions::{
-    Definition, Password, Subscription, TableState, duplicate, missing,
+    Definition, Password, Subscription, TableState, duplicate, missing, state_of,
 };
 
 use super::Admin;
@@ -81,8 +81,10 @@ fn row(
 ) -> SubscriptionRow {
     let worker = status.live_worker(now);
     let table = |(name, state): (QualifiedName, TableState)| match state.position {
-        Some(position) => (name, "r", Some(position).filter(|position| *position > 0)),
-        None => (name, if worker.is_some() { "d" } else { "i" }, None),
+        Some(position) => {
+            ((name, state.table), "r", Some(position).filter(|position| *position > 0))
+        }
+        None => ((name, state.table), if worker.is_some() { "d" } else { "i" }, None),
     };
     SubscriptionRow {
         id: definition.id,
@@ -159,14 +161,11 @@ fn set_tables(
     published: &BTreeMap<QualifiedName, ObjectId>,
     options: &Options,
 ) {
-    let mut known = std::mem::take(&mut subscription.tables);
-    let is_renamed = |name: &QualifiedName, _: &mut TableState| !published.contains_key(name);
-    let renamed = known.extract_if(.., is_renamed).map(|(_, state)| (state.table, state));
-    let renamed = BTreeMap::from_iter(renamed);
+    let known = std::mem::take(&mut subscription.tables);
     let position = (options.copy_data == Some(false)).then_some(0);
     let new = TableState { position, ..TableState::default() };
     for (name, id) in published {
-        let state = known.get(name).or(renamed.get(&Some(*id))).unwrap_or(&new);
+        let state = state_of(&known, (name, *id)).unwrap_or(&new);
         subscription.tables.insert(name.clone(), TableState { table: Some(*id), ..*state });
     }
 }
@@ -361,8 +360,12 @@ impl Admin<'_> {
     }
 
     async fn show_subscriptions(&self) -> SqlResult<Outcome> {
-        let all = self.gateway.subscriptions.list().await?;
+        let mut all = self.gateway.subscriptions.list().await?;
         let catalog = self.gateway.catalog().current();
+        for Subscription { tables, .. } in &mut all {
+            tables
+                .retain(|_, state| state.table.is_none_or(|id| catalog.table_by_id(id).is_some()));
+        }
         let rows = Vec::from_iter(all.iter().map(|subscription| {
             let mut names = std::iter::once(self.gateway.database()).chain(catalog.databases());
             let id = subscription.definition.database;

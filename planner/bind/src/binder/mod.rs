@@ -136,7 +136,7 @@ pub struct Purpose {
     /// The statement is the query of a cursor.
     pub cursor: bool,
     /// The statement applies a subscription's change as the table's owner. It may set identity
-    /// columns, and `FORCE ROW LEVEL SECURITY` does not bind it.
+    /// columns and name any type, and `FORCE ROW LEVEL SECURITY` does not bind it.
     pub replicates: bool,
     /// The role whose policies apply; `None` for definitions and constraints, which see all rows.
     pub viewer: Option<Viewer>,
