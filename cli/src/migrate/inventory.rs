@@ -34,6 +34,8 @@ pub struct Table {
     pub label: String,
     /// The name in SQL.
     pub sql: String,
+    /// The name of its schema in SQL.
+    pub schema: String,
     /// Whether its rows are in partitions.
     pub is_partitioned: bool,
     /// Whether it is unlogged, and so cannot be published.
@@ -80,6 +82,7 @@ pub async fn tables(session: &mut Session) -> Outcome<Vec<Table>> {
         Table {
             label: format!("{schema}.{name}"),
             sql: format!("{}.{}", identifier(schema), identifier(name)),
+            schema: identifier(schema),
             is_partitioned: rows[0].is_true(2),
             is_unlogged: rows[0].is_true(3),
             columns: columns.collect(),

@@ -101,6 +101,14 @@ impl Link<'_> {
         for table in &stale {
             say!("copying {} anew", table.label);
             self.follower.run(&format!("DELETE FROM {}", table.sql)).await?;
+            if self.leader.side() == Side::Quorate {
+                let Table { sql, schema, .. } = table;
+                let role = &self.name;
+                let grants = format!(
+                    "GRANT USAGE ON SCHEMA {schema} TO {role}; GRANT SELECT ON {sql} TO {role}"
+                );
+                self.leader.run(&grants).await?;
+            }
         }
         self.publish(tables).await?;
         self.follower.run(&refresh).await?;
@@ -123,7 +131,7 @@ impl Link<'_> {
     }
 
     /// How the follower reaches the leader. PostgreSQL shows a subscription's password to its
-    /// superusers, so it gets a role of its own, which can only read.
+    /// superusers, so it gets a role of its own, which can only follow this database.
     async fn address(&mut self, options: &ServerArgs) -> Outcome<String> {
         let side = self.leader.side();
         let given =
@@ -143,14 +151,34 @@ impl Link<'_> {
         self.drop_role_on(side).await?;
         let create = format!(
             "CREATE ROLE {role} LOGIN REPLICATION BYPASSRLS PASSWORD '{password}';
-             GRANT pg_read_all_data TO {role}; GRANT CONNECT ON DATABASE {} TO {role}",
+             GRANT CONNECT ON DATABASE {} TO {role}",
             identifier(&known.database),
         );
         self.leader.run(&create).await?;
+        self.confine_role().await?;
         target.user.clone_from(&self.name);
         // Without the authority's file, the password proves that the server is the right one.
         let binding = if options.certs_dir.is_some() { " channel_binding=require" } else { "" };
         Ok(format!("{}{binding} password={password}", target.conninfo(given.is_some())))
+    }
+
+    /// Keeps the role with which PostgreSQL follows from all other databases. An earlier release has
+    /// let it read them.
+    pub async fn confine_role(&mut self) -> Outcome {
+        if self.leader.side() == Side::Postgres {
+            return Ok(());
+        }
+        let role = &self.name;
+        let database = literal(&self.leader.server.target.database);
+        self.leader.run(&format!("REVOKE pg_read_all_data FROM {role}")).await?;
+        let limit = format!("ALTER ROLE {role} SET quorate.only_database = {database}");
+        match self.leader.run(&limit).await {
+            Err(error) if matches!(error.code(), Some("42602" | "42704")) => {
+                eprintln!("Upgrade the nodes, or {role} can follow other databases too.");
+                Ok(())
+            }
+            done => done,
+        }
     }
 
     /// Drops the role with which PostgreSQL follows, on the side that has it.

@@ -109,7 +109,8 @@ impl Server {
 
     /// Opens a session with the settings that the application would have.
     pub async fn connect_plainly(&self) -> Outcome<Session> {
-        let wire = Wire::connect(&self.target).await.map_err(|error| self.side.failed(error))?;
+        let wire =
+            Wire::connect_alone(&self.target).await.map_err(|error| self.side.failed(error))?;
         Ok(Session { server: self.clone(), wire })
     }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::roles::hba::{HBA, Rules};
+use quorate_planner::catalog::roles::hba::{HBA, ONLY_DATABASE, Rules};
 use quorate_planner::catalog::roles::privileges::{self, Need, check_needs, check_superuser};
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
@@ -56,6 +56,13 @@ pub(super) fn begin_session(
             .with_detail("User does not have CONNECT privilege."));
     }
     let role = access.role(login_role).filter(|role| role.name == hello.user);
+    let mut limits = role.iter().flat_map(|role| &role.settings);
+    if let Some((_, only)) = limits.find(|(name, _)| name == ONLY_DATABASE)
+        && *only != hello.database
+    {
+        return Err(denied("database", &hello.database)
+            .with_detail(format!("The role is limited to another database by {ONLY_DATABASE}.")));
+    }
     if let Some(most) = role.filter(|role| !role.can.superuser).and_then(|role| role.sessions_max) {
         let sessions = gateway.cancels.activities();
         let open = sessions.iter().filter(|(_, activity)| activity.has_user(&hello.user)).count();

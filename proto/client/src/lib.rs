@@ -9,6 +9,7 @@
 pub mod address;
 pub mod encryption;
 mod error;
+mod pooling;
 pub mod queries;
 mod target;
 mod wire;

@@ -100,7 +100,7 @@ impl Publisher {
         if replicates {
             target = target.with_default("replication", "database");
         }
-        let mut publisher = Self { wire: Wire::connect(&target).await.map_err(failure)? };
+        let mut publisher = Self { wire: Wire::connect_alone(&target).await.map_err(failure)? };
         publisher.ask(TRANSFER_SETTINGS).await?;
         Ok(publisher)
     }

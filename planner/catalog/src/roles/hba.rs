@@ -10,6 +10,9 @@ use super::Access;
 /// The setting of `ALTER SYSTEM` that has the rules.
 pub const HBA: &str = "hba";
 
+/// The setting of a role that names the only database to which it may connect.
+pub const ONLY_DATABASE: &str = "quorate.only_database";
+
 /// An authentication method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {

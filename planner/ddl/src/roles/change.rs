@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_catalog::kv::WriteOp;
 use quorate_catalog::references::{Part, Referrer};
-use quorate_catalog::roles::hba::HBA;
+use quorate_catalog::roles::hba::{HBA, ONLY_DATABASE};
 use quorate_catalog::roles::{
     Access, Attributes, DatabaseSetting, FIRST, Grant, Membership, RoleDef, predefined,
 };
@@ -75,7 +75,10 @@ impl RoleOp {
             }
             Self::Set { name, setting, value } => {
                 let mut role = RoleDef::clone(access.expect_role(name)?);
-                role.settings.retain(|(name, _)| setting.as_ref().is_some_and(|s| s != name));
+                // A role may reset all of its own settings, so its limit must be reset by name.
+                let stays =
+                    |name: &str| setting.as_ref().map_or(name == ONLY_DATABASE, |set| set != name);
+                role.settings.retain(|(name, _)| stays(name));
                 let set = setting.clone().zip(value.clone());
                 role.settings.extend(set);
                 put(&role, change)
