@@ -105,6 +105,10 @@ pub struct ServerArgs {
     /// The hosts and ports at which PostgreSQL reaches the nodes [default: those of --to]
     #[arg(long, value_name = "URL")]
     pub target_address: Option<String>,
+    /// Accept that an object differs between the sides, named as the comparison names it; a final *
+    /// matches any rest; may be repeated
+    #[arg(long, value_name = "OBJECT")]
+    pub accept: Vec<String>,
     /// Tables that `copy` and `verify` read at a time
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub jobs: u16,
@@ -127,6 +131,9 @@ pub struct SwitchArgs {
     /// Go on although PostgreSQL will run the code of tables' owners as a superuser
     #[arg(long)]
     pub trust_owners: bool,
+    /// Do not compare all rows first, unless the subscription has missed one
+    #[arg(long)]
+    pub trust_rows: bool,
 }
 
 impl Command {
@@ -143,12 +150,17 @@ impl Command {
     }
 }
 
+/// Whether one of some patterns names an object.
+pub fn matches(patterns: &[String], object: &str) -> bool {
+    patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
+        Some(start) => object.starts_with(start),
+        None => object == pattern,
+    })
+}
+
 impl SourceArgs {
     /// Whether the operator leaves an object out.
     pub fn skips(&self, object: &str) -> bool {
-        self.skip.iter().any(|pattern| match pattern.strip_suffix('*') {
-            Some(start) => object.starts_with(start),
-            None => object == pattern,
-        })
+        matches(&self.skip, object)
     }
 }

@@ -11,7 +11,7 @@ use super::link::{self, POLL_INTERVAL};
 use super::progress::{Progress, Unit, duration};
 use super::servers::Side;
 use super::state::{self, Move, Phase, State};
-use super::{SCHEMA, check, fence, inventory, verify};
+use super::{SCHEMA, check, definitions, fence, inventory, verify};
 use crate::output::{self, say};
 
 impl Move {
@@ -89,6 +89,7 @@ impl Move {
     /// or rewrite rows without sending them, so the tables that it touches are compared.
     async fn accept_schema(&mut self) -> Outcome {
         self.check_same_tables().await?;
+        self.check_definitions().await?;
         let tables = self.tables(self.state.leader).await?;
         let steps = self.dumper().await?.steps().await?;
         let changed = self.changed_objects(&steps).await?;
@@ -97,12 +98,18 @@ impl Move {
         fence::close(link.follower).await?;
         let stale = link.unfollowed(&tables).await?;
         link.republish(&tables, &stale).await?;
+        let missing = self.link().missing_rows().await?;
+        // A rewrite in Quorate leaves no trace, and a missing row may be one of any table.
+        let compares_all = self.state.leader == Side::Quorate
+            || changed.is_empty()
+            || missing > self.state.settled_rows;
         let mut touched = self.tables(Side::Postgres).await?;
         touched.retain(|table| {
             let names_it =
                 |object: &String| format!("{object} ").contains(&format!(" {} ", table.label));
-            // The changes of Quorate's schema are not known, so any table may have one.
-            let may_differ = self.state.leader == Side::Quorate || changed.iter().any(names_it);
+            // A type can change the values of any table.
+            let is_type = |object: &String| object.starts_with("TYPE ");
+            let may_differ = compares_all || changed.iter().any(|of| names_it(of) || is_type(of));
             table.is_publishable() && may_differ
         });
         let differing = verify::differing(self, touched).await?;
@@ -113,7 +120,24 @@ impl Move {
                 return refuse("a new copy differs too, so the two sides have other definitions");
             }
         }
+        self.settle_rows(missing).await?;
         self.record_schema(&steps).await
+    }
+
+    /// Records that all rows were equal after the subscription had missed so many.
+    pub async fn settle_rows(&mut self, settled_rows: u64) -> Outcome {
+        self.store(State { settled_rows, ..self.state.clone() }).await
+    }
+
+    /// Checks that the subscription has missed no row since they were all found equal.
+    pub async fn check_no_row_is_missed(&mut self) -> Outcome {
+        match self.link().missing_rows().await?.saturating_sub(self.state.settled_rows) {
+            0 => Ok(()),
+            count => refuse(format!(
+                "Quorate has found no row for {count} changes, so its rows may differ. `verify` \
+                 compares them, and `follow --accept-schema` copies those tables anew."
+            )),
+        }
     }
 
     /// Checks that the follower gets all that the leader's schema holds.
@@ -121,6 +145,7 @@ impl Move {
         let steps = self.dumper().await?.steps().await?;
         self.check_unchanged(&steps).await?;
         self.check_same_tables().await?;
+        self.check_definitions().await?;
         match self.options.source.skips("LARGE OBJECTS") {
             true => Ok(()),
             false => check::large_objects(self.link().leader).await,
@@ -143,6 +168,11 @@ pub async fn run(options: &ServerArgs, tables_only: bool, accepts_schema: bool) 
     if this.state.phase == Phase::Indexes {
         this.build_indexes(&steps).await?;
         this.enter(Phase::Following).await?;
+        let source = definitions::read(&mut this.postgres).await?;
+        let present = this.dumper().await?.steps().await?;
+        if this.changed_objects(&present).await?.is_empty() {
+            this.agree(&source).await?;
+        }
     }
     if this.state.phase == Phase::Stopping {
         this.give_up_switch().await?;
@@ -161,6 +191,7 @@ pub async fn run(options: &ServerArgs, tables_only: bool, accepts_schema: bool) 
     let tables = this.tables(this.state.leader).await?;
     this.link().check_subscribed(&tables).await?;
     this.link().catch_up().await?;
+    this.check_no_row_is_missed().await?;
     say!("{} It has caught up.", this.next_command());
     Ok(0)
 }
@@ -181,7 +212,9 @@ pub async fn status(options: &ServerArgs) -> Outcome<u8> {
         }
         link.check_subscribed(&tables).await?;
         let began = tokio::time::Instant::now();
-        link.wait_for_present().await.map(|()| began.elapsed())
+        link.wait_for_present().await?;
+        let behind = began.elapsed();
+        this.check_no_row_is_missed().await.map(|()| behind)
     };
     match checking.await {
         Ok(behind) => say!("It is at most {} behind.", duration(behind.as_secs_f64())),

@@ -1,6 +1,6 @@
 //! The tables and sequences of a database, as both sides' catalogs list them.
 
-use quorate_client::queries::{identifier, literal};
+use quorate_client::queries::{Row, identifier, literal};
 
 use super::error::Outcome;
 use super::servers::Session;
@@ -63,16 +63,25 @@ impl Table {
 
 /// The tables of a session's database.
 pub async fn tables(session: &mut Session) -> Outcome<Vec<Table>> {
+    with_columns(session, "c.relkind IN ('r', 'p')").await
+}
+
+/// The materialized views that have been refreshed.
+pub async fn filled_views(session: &mut Session) -> Outcome<Vec<Table>> {
+    with_columns(session, "c.relkind = 'm' AND c.relispopulated").await
+}
+
+async fn with_columns(session: &mut Session, condition: &str) -> Outcome<Vec<Table>> {
     let query = format!(
         "SELECT n.nspname, c.relname, c.relkind = 'p', c.relpersistence = 'u', c.reltuples::int8,
              a.attname, a.attgenerated <> '', a.attnum = ANY (k.conkey)
          FROM {USER_RELATIONS}
          LEFT JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
          LEFT JOIN pg_constraint AS k ON k.conrelid = c.oid AND k.contype = 'p'
-         WHERE c.relkind IN ('r', 'p') ORDER BY n.nspname, c.relname, a.attnum"
+         WHERE {condition} ORDER BY n.nspname, c.relname, a.attnum"
     );
     let rows = session.rows(&query).await?;
-    let table = |rows: &[quorate_client::queries::Row]| {
+    let table = |rows: &[Row]| {
         let schema = rows[0].text(0);
         let name = rows[0].text(1);
         let columns = rows.iter().filter_map(|row| {
@@ -129,11 +138,35 @@ async fn on_both(sides: [&mut Session; 2], kind: char, condition: &str) -> Outco
     Ok(relations(to, &of_kind).await?.into_iter().filter(|name| wanted.contains(name)).collect())
 }
 
+async fn positions(session: &mut Session, sequences: &[String]) -> Outcome<Vec<Row>> {
+    let read = |name: &String| format!("SELECT last_value, is_called FROM {name};");
+    session.rows(&String::from_iter(sequences.iter().map(read))).await
+}
+
+/// The sequences whose positions differ between two sides, each with its last value on both.
+pub async fn differing_sequences(
+    one: &mut Session,
+    other: &mut Session,
+) -> Outcome<Vec<(String, [String; 2])>> {
+    let mut found = Vec::new();
+    for names in on_both([one, other], 'S', "true").await?.chunks(SEQUENCES_AT_ONCE) {
+        let both = positions(one, names).await?.into_iter().zip(positions(other, names).await?);
+        let differing = names.iter().zip(both).filter(|(_, (here, there))| here != there);
+        let last = |row: Row| {
+            if row.is_true(1) { row.text(0).into() } else { format!("before {}", row.text(0)) }
+        };
+        found.extend(
+            differing
+                .map(|(name, (here, there))| (name.replace('"', ""), [last(here), last(there)])),
+        );
+    }
+    Ok(found)
+}
+
 /// Gives the sequences of one side the positions that they have on the other.
 pub async fn carry_sequences(from: &mut Session, to: &mut Session) -> Outcome {
     for names in on_both([from, to], 'S', "true").await?.chunks(SEQUENCES_AT_ONCE) {
-        let read = |name: &String| format!("SELECT last_value, is_called FROM {name};");
-        let positions = from.rows(&String::from_iter(names.iter().map(read))).await?;
+        let positions = positions(from, names).await?;
         let calls = names.iter().zip(&positions).map(|(name, row)| {
             format!("setval({}, {}, {})", literal(name), literal(row.text(0)), row.is_true(1))
         });

@@ -227,8 +227,21 @@ impl Link<'_> {
                      give --{flag}-address."
                 ))
             }
+            Err(error) if error.code() == Some("42501") && session.side() == Side::Postgres => {
+                refuse(format!("{error}. Connect as a superuser, or pass --no-way-back."))
+            }
             done => done,
         }
+    }
+
+    /// Lets the follower follow an empty publication for a moment, which tries its connection, its
+    /// workers and the slot.
+    pub async fn rehearse(&mut self, options: &ServerArgs) -> Outcome {
+        self.publish(&[]).await?;
+        self.create_slot().await?;
+        self.subscribe(options, "create_slot = false, copy_data = false").await?;
+        self.wait_for_present().await?;
+        self.remove().await
     }
 
     /// Drops the subscription, and leaves its slot.
@@ -294,7 +307,8 @@ impl Link<'_> {
         self.slot().await?.map_or_else(|| refuse(gone), |slot| Ok(position(slot.text(0))))
     }
 
-    /// Quorate's row of `SHOW SUBSCRIPTIONS`: state, tables left to copy, bytes copied, position.
+    /// Quorate's row of `SHOW SUBSCRIPTIONS`: state, tables left to copy, bytes copied, position,
+    /// error.
     ///
     /// # Errors
     /// Also if the subscription stands at an error that will not pass.
@@ -313,6 +327,15 @@ impl Link<'_> {
             )),
             _ => Ok(row),
         }
+    }
+
+    /// The changes that Quorate's subscription has found no row for. PostgreSQL does not count them.
+    pub async fn missing_rows(&mut self) -> Outcome<u64> {
+        if self.follower.side() == Side::Postgres {
+            return Ok(0);
+        }
+        let all = "SELECT missing_rows FROM (SHOW SUBSCRIPTIONS) AS s";
+        Ok(self.follower.row(&format!("{all} WHERE name = '{}'", self.name)).await?.count(0))
     }
 
     /// Sets the position at which Quorate's subscription pauses.

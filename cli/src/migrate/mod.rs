@@ -2,6 +2,7 @@
 //!
 //! * `check` replays the source's `dump` and its `globals` in a temporary cluster.
 //! * `copy` and `follow` create the `schema`, and bring the rows; `verify` compares `digests`.
+//! * `definitions` compares the schemas of both sides.
 //! * `switch` closes one side with a `fence`, and turns the `link` round.
 //!
 //! The `state` is in the new database, and every step can be repeated. So after the loss of a node,
@@ -10,6 +11,7 @@
 mod args;
 mod check;
 mod copy;
+mod definitions;
 mod digests;
 mod dump;
 mod error;

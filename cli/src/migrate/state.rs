@@ -4,7 +4,7 @@ use quorate_client::queries::{identifier, literal};
 use serde::{Deserialize, Serialize};
 
 use super::SCHEMA;
-use super::args::ServerArgs;
+use super::args::{ServerArgs, SourceArgs};
 use super::error::{MigrateError, Outcome, refuse};
 use super::globals::Locale;
 use super::inventory::{self, Table};
@@ -56,6 +56,13 @@ pub struct State {
     pub leader: Side,
     /// Whether the leader is to follow the other side after the present switch.
     pub has_way_back: bool,
+    /// The subscription's count of missing rows when all rows were last found equal.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub settled_rows: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// A move, with a session on each side.
@@ -68,6 +75,8 @@ pub struct Move {
     pub quorate: Session,
     /// The state.
     pub state: State,
+    /// Whether no other command works on the move.
+    pub is_locked: bool,
 }
 
 /// The two databases.
@@ -173,7 +182,7 @@ impl Move {
         if locks {
             take_source(&mut postgres, &state.name).await?;
         }
-        Ok(Some(Self { options: options.clone(), postgres, quorate, state }))
+        Ok(Some(Self { options: options.clone(), postgres, quorate, state, is_locked: locks }))
     }
 
     /// Like [`Self::find`], for a command that needs one.
@@ -217,10 +226,11 @@ impl Move {
             phase: Phase::Tables,
             leader: Side::Postgres,
             has_way_back: false,
+            settled_rows: 0,
         };
         let insert = format!("INSERT INTO quorate_migrate.state VALUES ({})", state.literal()?);
         quorate.run(&format!("BEGIN; {CREATE}; {insert}; COMMIT")).await?;
-        Ok(Self { options: options.clone(), postgres, quorate, state })
+        Ok(Self { options: options.clone(), postgres, quorate, state, is_locked: true })
     }
 
     /// Stores a new state, unless another command has changed the known one.
@@ -249,12 +259,22 @@ impl Move {
         }
     }
 
+    /// The objects of the schema that have been left out.
+    pub async fn left_out(&mut self) -> Outcome<Vec<String>> {
+        let query = "SELECT object FROM quorate_migrate.steps WHERE is_skipped AND is_of_schema";
+        self.quorate.column(&format!("{query} ORDER BY 1")).await
+    }
+
+    /// The options for the source, which also skip those objects.
+    pub async fn with_left_out(&mut self) -> Outcome<SourceArgs> {
+        let mut options = self.options.source.clone();
+        options.skip.extend(self.left_out().await?);
+        Ok(options)
+    }
+
     /// The tables of a side, without those that the operator has left out.
     pub async fn tables(&mut self, side: Side) -> Outcome<Vec<Table>> {
-        let skipped = self
-            .quorate
-            .column("SELECT object FROM quorate_migrate.steps WHERE is_skipped")
-            .await?;
+        let skipped = self.left_out().await?;
         let session = if side == Side::Postgres { &mut self.postgres } else { &mut self.quorate };
         let mut tables = inventory::tables(session).await?;
         tables.retain(|table| !skipped.contains(&format!("TABLE {}", table.label)));

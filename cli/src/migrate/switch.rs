@@ -21,6 +21,9 @@ impl Move {
         if (has_way_back || self.state.leader == Side::Quorate) && !args.trust_owners {
             check::owners_code(&mut self.postgres).await?;
         }
+        if has_way_back && self.state.leader == Side::Postgres {
+            check::paths_of_routines(&mut self.postgres, &self.options.source).await?;
+        }
         self.link().resume().await?;
         self.check_schema().await?;
         let tables = self.tables(self.state.leader).await?;
@@ -31,12 +34,14 @@ impl Move {
             let unfit = unfit.join(", ");
             return refuse(format!("the way back needs a primary key in {unfit}; see `check`"));
         }
-        // Only PostgreSQL's catalog shows that a column was rewritten, which sends no rows.
-        if self.state.leader == Side::Quorate {
+        if !args.trust_rows || self.check_no_row_is_missed().await.is_err() {
             let mut followed = self.tables(Side::Postgres).await?;
             followed.retain(inventory::Table::is_publishable);
-            if !verify::differing(self, followed).await?.is_empty() {
-                return refuse("PostgreSQL has other rows; `follow --accept-schema` copies them");
+            if !verify::all_are_equal(self, followed).await? {
+                let follower = self.state.leader.other();
+                return refuse(format!(
+                    "{follower} has other rows; `follow --accept-schema` copies them"
+                ));
             }
         }
         let options = self.options.clone();
@@ -44,6 +49,9 @@ impl Move {
         reverse.remove().await?;
         if has_way_back {
             check::identities(reverse.leader, &tables).await?;
+            if reverse.follower.side() == Side::Postgres {
+                reverse.rehearse(&options).await?;
+            }
             reverse.publish(&tables).await?;
             reverse
                 .subscribe(&options, "create_slot = false, enabled = false, copy_data = false")
@@ -52,6 +60,8 @@ impl Move {
         let mut link = self.link();
         link.catch_up().await?;
         inventory::refresh_views(link.leader, link.follower).await?;
+        verify::differing_views(self, "it has been refreshed on the side that follows").await?;
+        verify::name_left_out(self).await?;
         // PostgreSQL creates a slot only after its open transactions, which may take long.
         if has_way_back {
             self.reverse_link().create_slot().await?;
@@ -65,6 +75,7 @@ impl Move {
         fence::close(link.leader).await?;
         let late = format!("{} has not got the last change in time", link.follower.side());
         timeout(args.timeout, link.wait_for_present()).await.or_else(|_| refuse(late))??;
+        self.check_no_row_is_missed().await?;
         self.check_schema().await?;
         let tables = self.tables(self.state.leader).await?;
         self.link().check_subscribed(&tables).await?;
@@ -75,6 +86,11 @@ impl Move {
             copy::relay(leader, &mut writer, table, &Counter::default()).await?;
         }
         inventory::carry_sequences(leader, follower).await?;
+        if let Some((name, _)) = inventory::differing_sequences(leader, follower).await?.first() {
+            return refuse(format!(
+                "the sequence {name} still moves; end the sessions that use it"
+            ));
+        }
         match self.state.has_way_back {
             true => self.reverse_link().skip_to_present().await,
             false => Ok(()),
@@ -84,7 +100,7 @@ impl Move {
     /// The move with new sessions, because these may be in the middle of a statement. `None` if
     /// another command has gone on with it meanwhile.
     async fn reopened(self) -> Outcome<Option<Self>> {
-        let Self { options, state, postgres, quorate } = self;
+        let Self { options, state, postgres, quorate, .. } = self;
         drop([postgres, quorate]);
         Ok(Some(Self::open(&options, true).await?).filter(|again| again.state == state))
     }
@@ -112,8 +128,8 @@ impl Move {
         }
         self.link().remove().await?;
         let phase = if has_way_back { Phase::Following } else { Phase::Done };
-        self.store(State { phase, leader: self.state.leader.other(), ..self.state.clone() })
-            .await?;
+        let leader = self.state.leader.other();
+        self.store(State { phase, leader, settled_rows: 0, ..self.state.clone() }).await?;
         Ok(opened_at)
     }
 }

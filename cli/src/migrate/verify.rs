@@ -4,13 +4,14 @@ use quorate_client::queries::literal;
 use quorate_gateway::replication::position::{Group, Lsn};
 use quorate_planner::functions::transactions::snapshot_name;
 
-use super::args::ServerArgs;
+use super::args::{ServerArgs, matches};
 use super::copy::{Queue, in_parallel};
 use super::digests::{self, Comparison, Difference};
 use super::error::{Outcome, refuse};
 use super::inventory::{self, Table};
 use super::link::{self, Link};
-use super::progress::{Progress, Unit};
+use super::progress::{Counter, Progress, Unit};
+use super::schema::listed;
 use super::servers::{Session, Side};
 use super::state::{Move, Phase};
 use crate::output::say;
@@ -129,6 +130,67 @@ pub async fn differing(this: &mut Move, mut tables: Vec<Table>) -> Outcome<Vec<T
     Ok(results.into_iter().map(|(_, table)| table).collect())
 }
 
+/// Like [`differing`] for all tables that are followed. If they are equal, no missed row counts.
+pub async fn all_are_equal(this: &mut Move, tables: Vec<Table>) -> Outcome<bool> {
+    if this.state.phase != Phase::Following {
+        return Ok(differing(this, tables).await?.is_empty());
+    }
+    let missing = this.link().missing_rows().await?;
+    let are_equal = differing(this, tables).await?.is_empty();
+    if are_equal {
+        this.settle_rows(missing).await?;
+    }
+    Ok(are_equal)
+}
+
+/// Compares the materialized views, and prints those that differ with a remark. Returns their count.
+pub async fn differing_views(this: &mut Move, remark: &str) -> Outcome<usize> {
+    let options = this.with_left_out().await?;
+    let filled = inventory::filled_views(&mut this.quorate).await?;
+    let mut count = 0;
+    for view in inventory::filled_views(&mut this.postgres).await? {
+        let object = format!("MATERIALIZED VIEW {}", view.label);
+        if options.skips(&object) || matches(&this.options.accept, &object) {
+            continue;
+        }
+        let sides = [&mut this.postgres, &mut this.quorate];
+        if filled.iter().all(|here| here.label != view.label)
+            || !digests::compare(sides, &view, &Counter::default()).await?.is_equal()
+        {
+            say!("{object}: DIFFERS; {remark}");
+            count += 1;
+        }
+    }
+    Ok(count)
+}
+
+/// Prints the sequences that differ, and returns their count.
+async fn differing_sequences(this: &mut Move) -> Outcome<usize> {
+    let mut found = inventory::differing_sequences(&mut this.postgres, &mut this.quorate).await?;
+    found.retain(|(name, _)| !matches(&this.options.accept, &format!("SEQUENCE {name}")));
+    if this.state.phase == Phase::Done {
+        for (name, [there, here]) in &found {
+            say!("SEQUENCE {name}: DIFFERS; {there} in PostgreSQL, {here} in Quorate");
+        }
+    } else if !found.is_empty() {
+        let names = listed(found.iter().map(|(name, _)| name.as_str()));
+        say!("These sequences differ until a switch carries them: {names}.");
+    }
+    Ok(found.len())
+}
+
+/// Prints the objects that Quorate lacks on purpose.
+pub async fn name_left_out(this: &mut Move) -> Outcome {
+    let all = this.left_out().await?;
+    let (tables, others): (Vec<_>, Vec<_>) =
+        all.iter().map(String::as_str).partition(|object| object.starts_with("TABLE "));
+    tables.iter().for_each(|table| say!("{table}: left out; Quorate has none of its rows"));
+    if !others.is_empty() {
+        say!("These objects are left out: {}.", listed(others));
+    }
+    Ok(())
+}
+
 /// `quorate migrate verify`
 pub async fn run(options: &ServerArgs) -> Outcome<u8> {
     let mut this = Move::open(options, true).await?;
@@ -141,5 +203,10 @@ pub async fn run(options: &ServerArgs) -> Outcome<u8> {
     {
         say!("{}: not compared; an unlogged table is copied at each switch", table.label);
     }
-    Ok(u8::from(!differing(&mut this, tables).await?.is_empty()))
+    let are_equal = all_are_equal(&mut this, tables).await?;
+    name_left_out(&mut this).await?;
+    let is_final = this.state.phase == Phase::Done;
+    let remark = if is_final { "refresh it on both sides" } else { "a switch refreshes it" };
+    let others = differing_views(&mut this, remark).await? + differing_sequences(&mut this).await?;
+    Ok(u8::from(!are_equal || is_final && others > 0))
 }

@@ -1,16 +1,20 @@
 //! `check`: finds what Quorate would refuse or do differently, and changes nothing.
 //!
 //! * `owners` finds code that PostgreSQL would run with a superuser's rights.
+//! * `paths` finds routines that would fail there without a search path.
 //! * `replay` creates the schema in a temporary cluster, and prepares the application's statements.
 //! * `source` asks the source's catalog for what a dump does not show.
 //! * `shard_keys` follows the foreign keys.
 
 mod owners;
+mod paths;
 mod replay;
 mod shard_keys;
 mod source;
 
 pub use owners::owners_code;
+pub use paths::paths_of_routines;
+pub use replay::definitions_in_quorate;
 use serde::Serialize;
 pub use source::{identities, large_objects, without_equality};
 
@@ -97,8 +101,9 @@ async fn examine(
     source::examine(&mut source, &mut report).await?;
     if is_live {
         source::examine_replication(&mut source, &mut report).await?;
+        paths::examine(&mut source, Effect::Differs, &mut report).await?;
     }
-    replay::in_scratch_cluster(&mut source, options, with_statements, &mut report).await?;
+    replay::examine(&mut source, options, with_statements, &mut report).await?;
     Ok((report, source))
 }
 

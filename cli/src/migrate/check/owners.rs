@@ -5,18 +5,22 @@ use crate::migrate::error::{Outcome, refuse};
 use crate::migrate::schema::listed;
 use crate::migrate::servers::Session;
 
-/// The tables and domains with a trigger that fires in a replica, or with an expression that calls
-/// a routine of a user or one with effects.
-const WITH_CODE: &str = r"
-    WITH written AS (
-        SELECT oid, relowner FROM pg_class WHERE relkind IN ('r', 'p') AND oid >= 16384
-        AND (relpersistence = 'u' OR current_setting('server_version_num')::int < 160000)
-    ), trees (relation, tree) AS (
+/// The expressions that a write to a relation evaluates.
+pub(super) const TREES: &str = "
+    trees (relation, tree) AS (
         SELECT conrelid, conbin::text FROM pg_constraint
         UNION ALL SELECT adrelid, adbin::text FROM pg_attrdef JOIN pg_attribute
             ON attrelid = adrelid AND attnum = adnum AND attgenerated <> ''
         UNION ALL SELECT indrelid, concat(indexprs, indpred) FROM pg_index
         UNION ALL SELECT partrelid, partexprs::text FROM pg_partitioned_table
+    )";
+
+/// The tables and domains with a trigger that fires in a replica, or with an expression that calls
+/// a routine of a user or one with effects.
+const WITH_CODE: &str = r"
+    written AS (
+        SELECT oid, relowner FROM pg_class WHERE relkind IN ('r', 'p') AND oid >= 16384
+        AND (relpersistence = 'u' OR current_setting('server_version_num')::int < 160000)
     ), expressions (name, owner, tree) AS (
         SELECT oid::regclass::text, relowner, tree FROM written JOIN trees ON relation = oid
         UNION ALL SELECT t.oid::regtype::text, typowner, conbin::text
@@ -35,7 +39,8 @@ const WITH_CODE: &str = r"
 
 /// Checks that there is none.
 pub async fn owners_code(postgres: &mut Session) -> Outcome {
-    match listed(postgres.column(WITH_CODE).await?.iter().map(String::as_str)) {
+    let query = format!("WITH {TREES}, {WITH_CODE}");
+    match listed(postgres.column(&query).await?.iter().map(String::as_str)) {
         none if none.is_empty() => Ok(()),
         some => refuse(format!(
             "on the way back, PostgreSQL would run code of ordinary roles as a superuser, in \

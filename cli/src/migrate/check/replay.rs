@@ -8,6 +8,7 @@ use super::{Effect, Report};
 use crate::args::DemoArgs;
 use crate::demo::Cluster;
 use crate::migrate::args::SourceArgs;
+use crate::migrate::definitions::{self, Definitions};
 use crate::migrate::dump::{Dumper, Step};
 use crate::migrate::error::{MigrateError, Outcome, explained};
 use crate::migrate::globals::Globals;
@@ -201,13 +202,13 @@ async fn prepare_statements(
     Ok(())
 }
 
+/// Creates the source's roles and schema in a new database of a cluster, which it returns.
 async fn replay(
     url: &str,
     source: &mut Session,
     options: &SourceArgs,
-    with_statements: bool,
     report: &mut Report,
-) -> Outcome {
+) -> Outcome<Server> {
     let first =
         Server::parse(Side::Quorate, &format!("{url}?sslmode=disable&channel_binding=disable"))?;
     let target = first.with_database("checked");
@@ -222,16 +223,10 @@ async fn replay(
     }
     globals.steps.extend(Dumper::new(source, options).await?.steps().await?);
     create_schema(&globals.steps, options, &mut target.connect().await?, report).await?;
-    if with_statements { prepare_statements(source, &target, report).await } else { Ok(()) }
+    Ok(target)
 }
 
-/// Adds what a temporary cluster refuses, and its notices.
-pub(super) async fn in_scratch_cluster(
-    source: &mut Session,
-    options: &SourceArgs,
-    with_statements: bool,
-    report: &mut Report,
-) -> Outcome {
+async fn scratch_cluster() -> Outcome<Cluster> {
     let scratch = DemoArgs {
         nodes: 1,
         data_dir: None,
@@ -241,11 +236,47 @@ pub(super) async fn in_scratch_cluster(
         no_shell: true,
     };
     let cluster = Cluster::start(&scratch, false).await;
-    let cluster =
-        cluster.map_err(|error| MigrateError::Refused(format!("no temporary cluster: {error}")))?;
-    let result = replay(&cluster.url(), source, options, with_statements, report).await;
+    cluster.map_err(|error| MigrateError::Refused(format!("no temporary cluster: {error}")))
+}
+
+/// Adds what a temporary cluster refuses, and its notices.
+pub(super) async fn examine(
+    source: &mut Session,
+    options: &SourceArgs,
+    with_statements: bool,
+    report: &mut Report,
+) -> Outcome {
+    let cluster = scratch_cluster().await?;
+    let examining = async {
+        let target = replay(&cluster.url(), source, options, report).await?;
+        if with_statements { prepare_statements(source, &target, report).await } else { Ok(()) }
+    };
+    let result = examining.await;
     cluster.end().await;
     result
+}
+
+/// The definitions that the source's schema has in Quorate.
+///
+/// # Errors
+/// Also if Quorate refuses an object that is not left out.
+pub async fn definitions_in_quorate(
+    source: &mut Session,
+    options: &SourceArgs,
+) -> Outcome<Definitions> {
+    let cluster = scratch_cluster().await?;
+    let mut report = Report::default();
+    let reading = async {
+        let target = replay(&cluster.url(), source, options, &mut report).await?;
+        definitions::read(&mut target.connect().await?).await
+    };
+    let result = reading.await;
+    cluster.end().await;
+    // Roles are not followed.
+    let is_of_roles =
+        |object: &str| ["ROLE ", "MEMBERSHIP "].iter().any(|kind| object.starts_with(kind));
+    report.findings.retain(|found| found.effect == Effect::Blocks && !is_of_roles(&found.object));
+    report.enforce(options).and(result)
 }
 
 #[cfg(test)]
