@@ -70,10 +70,11 @@ pub enum Command {
 /// The database that moves.
 #[derive(Debug, Clone, Args)]
 pub struct SourceArgs {
-    /// The PostgreSQL database, as a URL or name=value pairs; PGPASSWORD may give the password
+    /// The PostgreSQL database, as a URL or name=value pairs; PGPASSWORD or ~/.pgpass may give the password
     #[arg(value_name = "URL", env = "QUORATE_MIGRATE_FROM", hide_env_values = true)]
     pub url: String,
-    /// Leave out an object, named as `check` names it; a final * matches any rest; may be repeated
+    /// Leave out an object and what needs it, named as `check` names it; a final * matches any rest;
+    /// may be repeated
     #[arg(long, value_name = "OBJECT")]
     pub skip: Vec<String>,
     /// The pg_dump to run [default: one that is at least as new as the server]
@@ -137,6 +138,19 @@ pub struct SwitchArgs {
 }
 
 impl Command {
+    /// The database that moves.
+    pub fn source(&self) -> &SourceArgs {
+        match self {
+            Self::Check { source, .. } => source,
+            Self::Copy { servers, .. }
+            | Self::Follow { servers, .. }
+            | Self::Verify(servers)
+            | Self::Status(servers)
+            | Self::Finish { servers, .. } => &servers.source,
+            Self::Cutover(args) | Self::Back(args) => &args.servers.source,
+        }
+    }
+
     /// Both sides, unless the command needs only the source.
     pub fn servers(&mut self) -> Option<&mut ServerArgs> {
         match self {

@@ -96,7 +96,14 @@ async fn copy_table([from, to]: &mut [Session; 2], table: &Table, done: &Counter
             done.fetch_add(table.bytes, Ordering::Relaxed);
             return Ok(());
         }
-        to.writer_of(table).await?.run(&format!("TRUNCATE {}", table.sql)).await?;
+        let mut writer = to.writer_of(table).await?;
+        match writer.run(&format!("TRUNCATE {}", table.sql)).await {
+            // A foreign key is in the way, which this session does not check.
+            Err(error) if error.code() == Some("0A000") => {
+                writer.run(&format!("DELETE FROM {}", table.sql)).await?;
+            }
+            done => done?,
+        }
     }
     relay(from, &mut to.writer_of(table).await?, table, done).await
 }
@@ -138,7 +145,8 @@ impl Move {
             return Ok(());
         }
         if is_live {
-            check::before_following(&mut self.postgres, &self.options.source).await?;
+            let options = self.with_left_out().await?;
+            check::before_following(&mut self.postgres, &options).await?;
         }
         self.check_same_tables().await?;
         for table in self.tables(Side::Quorate).await? {
@@ -205,8 +213,17 @@ pub async fn run(options: &ServerArgs, tables_only: bool) -> Outcome<u8> {
         this.enter(Phase::Indexes).await?;
     }
     if this.state.phase == Phase::Indexes {
-        this.create(&steps, Section::Indexes).await?;
-        this.complete_schema(&steps).await?;
+        let building = async {
+            this.create(&steps, Section::Indexes).await?;
+            this.complete_schema(&steps).await
+        };
+        if let Err(error) = building.await {
+            // The next run copies the rows that the operator has repaired.
+            if error.is_about_rows() {
+                this.enter(Phase::Rows).await?;
+            }
+            return Err(error);
+        }
         this.store(State { phase: Phase::Done, leader: Side::Quorate, ..this.state.clone() })
             .await?;
     }

@@ -45,8 +45,9 @@ fn rights(acl: &str, owner: &str) -> String {
 }
 
 fn queries() -> String {
-    let mut sql = include_str!("definitions.sql").replace("{RELATIONS}", USER_RELATIONS);
-    sql = String::from_iter(sql.split_inclusive('\n').filter(|line| !line.starts_with("--")));
+    let lines = include_str!("definitions.sql").split_inclusive('\n');
+    let text = String::from_iter(lines.filter(|line| !line.starts_with("--")));
+    let mut sql = text.replace("{RELATIONS}", USER_RELATIONS);
     while let Some((before, rest)) = sql.split_once("{RIGHTS(")
         && let Some((arguments, after)) = rest.split_once(")}")
         && let Some((acl, owner)) = arguments.rsplit_once(", ")

@@ -1,6 +1,6 @@
 //! The source's schema as `pg_dump` writes it, cut into steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -84,6 +84,11 @@ impl<'d> Entry<'d> {
         Some(Self { kind, schema, name, sql: String::new() })
     }
 
+    fn object(&self) -> String {
+        let Self { kind, schema, name, .. } = self;
+        if *schema == "-" { format!("{kind} {name}") } else { format!("{kind} {schema}.{name}") }
+    }
+
     /// Whether the move itself has made the object.
     fn is_ours(&self) -> bool {
         match self.kind {
@@ -109,7 +114,9 @@ fn steps_of(dump: &str) -> Vec<Step> {
         }
     }
     let mut section = Section::Tables;
-    let step = |Entry { kind, schema, name, sql }| {
+    let step = |entry: Entry<'_>| {
+        let object = entry.object();
+        let Entry { kind, sql, .. } = entry;
         section = section.max(match kind {
             "FK CONSTRAINT" => Section::References,
             _ if AFTER_ROWS.contains(&kind) => Section::Indexes,
@@ -117,10 +124,6 @@ fn steps_of(dump: &str) -> Vec<Step> {
         });
         // Rows are stored in the primary key, so adding one later would write them twice.
         let is_key = kind == "CONSTRAINT" && sql.contains(" PRIMARY KEY (");
-        let object = match schema {
-            "-" => format!("{kind} {name}"),
-            _ => format!("{kind} {schema}.{name}"),
-        };
         // The owner of a table loads it, and may need a right on its schema for that.
         let is_needed = is_key || object.starts_with("ACL SCHEMA ");
         let section = if is_needed { Section::Tables } else { section };
@@ -130,6 +133,28 @@ fn steps_of(dump: &str) -> Vec<Step> {
     let mut steps = Vec::from_iter(entries.into_iter().map(step));
     steps.sort_by_key(|step| step.section);
     steps
+}
+
+/// The objects that each object needs, from the verbose form of an archive.
+fn needs_in(script: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let mut entries = BTreeMap::new();
+    let mut number = "";
+    let mut needed = "";
+    for line in script.lines() {
+        if let Some(rest) = line.strip_prefix("-- TOC entry ") {
+            (number, needed) = (rest.split(' ').next().unwrap_or_default(), "");
+        } else if let Some(rest) = line.strip_prefix("-- Dependencies: ") {
+            needed = rest;
+        } else if let Some(entry) = Entry::announced(line) {
+            entries.entry(number).or_insert((entry.object(), needed));
+        }
+    }
+    let mut needs = BTreeMap::<_, BTreeSet<_>>::new();
+    for (object, needed) in entries.values() {
+        let others = needed.split(' ').filter_map(|number| Some(entries.get(number)?.0.clone()));
+        needs.entry(object.clone()).or_default().extend(others);
+    }
+    needs
 }
 
 async fn major_version(program: &Path) -> Option<u32> {
@@ -142,7 +167,10 @@ async fn major_version(program: &Path) -> Option<u32> {
 /// same schema then always gives the same text.
 async fn program(options: &SourceArgs, version: u32) -> Outcome<PathBuf> {
     if let Some(program) = &options.pg_dump {
-        return Ok(program.clone());
+        return match major_version(program).await >= Some(version) {
+            true => Ok(program.clone()),
+            false => refuse(format!("{} is no pg_dump {version} or later", program.display())),
+        };
     }
     let packaged = |of| [format!("/usr/lib/postgresql/{of}/bin"), format!("/usr/pgsql-{of}/bin")];
     let newer = (version + 1..version + 10).flat_map(packaged);
@@ -179,29 +207,43 @@ impl Dumper {
         );
         let rows = self.source.connect().await?.rows(&query).await?;
         let versions = BTreeMap::from_iter(rows.iter().map(|row| (row.text(0), row.text(1))));
-        let mut steps = self.dumped().await?;
+        let mut steps = steps_of(&String::from_utf8_lossy(&self.dump("plain").await?));
         for step in &mut steps {
             step.sql.extend(versions.get(&*step.object).map(|version| format!("-- {version}\n")));
         }
         Ok(steps)
     }
 
-    async fn dumped(&self) -> Outcome<Vec<Step>> {
+    /// The objects that each object needs. Only an archive has them.
+    pub async fn needs(&self) -> Outcome<BTreeMap<String, BTreeSet<String>>> {
+        let restore = self.program.with_file_name("pg_restore");
+        let failed = |error: std::io::Error| {
+            MigrateError::Refused(format!("{}: {error}", restore.display()))
+        };
+        let archive = tempfile::NamedTempFile::new().map_err(failed)?;
+        std::fs::write(&archive, self.dump("custom").await?).map_err(failed)?;
+        let mut command = Command::new(&restore);
+        command.args(["--verbose", "--file=-"]).arg(archive.path()).kill_on_drop(true);
+        Ok(needs_in(&String::from_utf8_lossy(&command.output().await.map_err(failed)?.stdout)))
+    }
+
+    async fn dump(&self, format: &str) -> Outcome<Vec<u8>> {
         let mut command = Command::new(&self.program);
+        command.args(["--format", format]);
         command.args(["--schema-only", "--no-tablespaces", "--no-subscriptions", "--no-password"]);
         command.args(["--encoding=UTF8", "--lock-wait-timeout=20s", "--exclude-schema", SCHEMA]);
         command.arg("--dbname").arg(self.source.target.conninfo(true));
         command.env("PGAPPNAME", APPLICATION).stdin(Stdio::null()).kill_on_drop(true);
         command.env("PGOPTIONS", "-c standard_conforming_strings=on");
-        if let Some(password) = &self.source.target.password {
-            command.env("PGPASSWORD", &*String::from_utf8_lossy(password));
+        if let Some(password) = self.source.target.first_password() {
+            command.env("PGPASSWORD", &*String::from_utf8_lossy(&password));
         }
         let name = self.program.display().to_string();
         let output = command.output().await;
         let output = output.map_err(|error| MigrateError::Refused(format!("{name}: {error}")))?;
         let complaint = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        match String::from_utf8(output.stdout) {
-            Ok(dump) if output.status.success() => Ok(steps_of(&dump)),
+        match output.stdout {
+            dump if output.status.success() => Ok(dump),
             _ if complaint.contains("connection") => {
                 Err(self.source.side.failed(ClientError::Lost { server: name, reason: complaint }))
             }

@@ -57,6 +57,12 @@ impl MigrateError {
         }
     }
 
+    /// Whether a row is at fault: it has a wrong value, violates a constraint, or exceeds a limit.
+    pub fn is_about_rows(&self) -> bool {
+        self.code()
+            .is_some_and(|code| ["22", "23", "54", "P0"].iter().any(|of| code.starts_with(of)))
+    }
+
     /// Names the object that the error is about.
     #[must_use]
     pub fn about(self, object: &str) -> Self {

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_gateway::replication::position::Lsn;
-
 use super::args::ServerArgs;
 use super::dump::{Section, Step};
 use super::error::{Outcome, refuse};
@@ -75,12 +73,23 @@ impl Move {
         }
     }
 
+    /// Applies the changes up to the present. The tables then have the rows of one moment, even if
+    /// they come from several snapshots, and with the repairs that an earlier error has asked for.
+    async fn pause_at_present(&mut self) -> Outcome {
+        let present = self.postgres.row("SELECT pg_current_wal_flush_lsn()").await?;
+        self.link().pause_at(link::position(present.text(0))).await
+    }
+
     async fn build_indexes(&mut self, steps: &[Step]) -> Outcome {
-        self.create(steps, Section::Indexes).await?;
-        // After the loss of a node, the tables come from several snapshots.
-        let copies = self.quorate.column("SELECT srsublsn FROM pg_subscription_rel").await?;
-        let newest = copies.iter().map(|text| link::position(text)).max();
-        self.link().pause_at(newest.unwrap_or_default().max(Lsn(1))).await?;
+        match self.create(steps, Section::Indexes).await {
+            // The changes wait for the indexes if they can, because some find their rows by one.
+            Err(error) if error.is_about_rows() => {
+                self.pause_at_present().await.map_err(|_| error)?;
+                self.create(steps, Section::Indexes).await?;
+            }
+            done => done?,
+        }
+        self.pause_at_present().await?;
         self.complete_schema(steps).await?;
         fence::close(&mut self.quorate).await
     }
@@ -227,9 +236,21 @@ pub async fn status(options: &ServerArgs) -> Outcome<u8> {
     Ok(0)
 }
 
+/// A finished move leaves its database, and no trace there.
+async fn nothing_to_finish(options: &ServerArgs) -> Outcome<u8> {
+    let [_, target] = state::servers(options)?;
+    if state::enter(&target).await?.is_none() {
+        return refuse(format!("Quorate has no database \"{}\"", target.target.database));
+    }
+    say!("No move into this database is under way, so nothing is left to finish.");
+    Ok(0)
+}
+
 /// `quorate migrate finish`
 pub async fn finish(options: &ServerArgs) -> Outcome<u8> {
-    let mut this = Move::open(options, true).await?;
+    let Some(mut this) = Move::find(options, true).await? else {
+        return nothing_to_finish(options).await;
+    };
     if [Phase::Stopping, Phase::Switching].contains(&this.state.phase) {
         return refuse(this.next_command());
     }
@@ -257,8 +278,10 @@ pub async fn finish_alone(options: &ServerArgs) -> Outcome<u8> {
     let has_moved = |state: &State| {
         state.leader == Side::Quorate && matches!(state.phase, Phase::Following | Phase::Done)
     };
-    let found = state::find_alone(options).await?.filter(|(_, state)| has_moved(state));
-    let Some((mut quorate, State { name, .. })) = found else {
+    let Some(found) = state::find_alone(options).await? else {
+        return nothing_to_finish(options).await;
+    };
+    let Some((mut quorate, State { name, .. })) = has_moved(&found.1).then_some(found) else {
         return refuse("only a move that has been cut over can be finished without its source");
     };
     // The lost side would be the follower. In its place, this session finds no subscription.

@@ -141,9 +141,9 @@ impl Link<'_> {
         let mut target = parsed.map_or(known.clone(), |server| server.target);
         target.database.clone_from(&known.database);
         if side == Side::Postgres {
+            let password = target.password.take().or_else(|| known.first_password());
+            let password = password.map(|bytes| pair("password", &String::from_utf8_lossy(&bytes)));
             target.user = if target.names_user { target.user } else { known.user };
-            let password = target.password.as_ref().or(known.password.as_ref());
-            let password = password.map(|bytes| pair("password", &String::from_utf8_lossy(bytes)));
             return Ok(format!("{} {}", target.conninfo(true), password.unwrap_or_default()));
         }
         let role = self.name.clone();

@@ -19,6 +19,7 @@ mod fence;
 mod follow;
 mod globals;
 mod inventory;
+mod left_out;
 mod link;
 mod progress;
 mod schema;
@@ -26,6 +27,7 @@ mod servers;
 mod state;
 mod switch;
 mod verify;
+mod waits;
 
 use std::time::Duration;
 
@@ -149,8 +151,10 @@ async fn attempts(mut command: Command) -> Outcome<u8> {
 /// [`MigrateError`] if the phase could not be completed.
 pub async fn run(MigrateArgs { mut phase }: MigrateArgs) -> Outcome<u8> {
     let running = Box::pin(attempts(phase.clone()));
+    let source = phase.source().url.clone();
     let result = tokio::select! {
         result = running => result,
+        never = waits::explain(&source) => match never {},
         _ = stop_signal() => Err(MigrateError::Interrupted),
     };
     if let Err(MigrateError::Interrupted) = result

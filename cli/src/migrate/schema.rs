@@ -8,6 +8,7 @@ use quorate_client::{Answer, ClientError};
 use super::dump::{Dumper, Section, Step};
 use super::error::{MigrateError, Outcome, refuse};
 use super::globals::Globals;
+use super::left_out::LeftOut;
 use super::progress::{Progress, Unit};
 use super::servers::{Session, Side};
 use super::state::{Move, Phase};
@@ -101,10 +102,11 @@ impl Move {
     /// Records the source's present schema as the one that Quorate has.
     pub async fn record_schema(&mut self, steps: &[Step]) -> Outcome {
         let mut gone = self.recorded().await?;
+        let options = self.with_left_out().await?;
         let mut statements = Vec::new();
         for step in steps {
             if gone.remove(&step.digest()).is_none() {
-                statements.push(record(step, self.options.source.skips(&step.object)));
+                statements.push(record(step, options.skips(&step.object)));
             }
         }
         let delete =
@@ -132,6 +134,9 @@ impl Move {
             Section::Indexes => "indexes and constraints",
             Section::References => "foreign keys and rights",
         };
+        let options = self.with_left_out().await?;
+        let dumper = self.dumper().await?;
+        let mut skipped = LeftOut::new(&options, &dumper);
         let progress = Progress::begin(what, left.len() as u64, Unit::Objects);
         for (step, count) in left.iter().zip(1..) {
             let left_out = match self.options.source.skips(&step.object) {
@@ -142,7 +147,10 @@ impl Move {
                         Some("it exists, and stays as it is".into())
                     }
                     Err(error) if step.is_optional && !error.may_pass() => Some(error.to_string()),
-                    Err(error) => return Err(error),
+                    Err(error) => match skipped.cause(step, &error).await? {
+                        Some(object) => Some(format!("it needs {object}")),
+                        None => return Err(error),
+                    },
                 },
             };
             if let Some(why) = left_out {

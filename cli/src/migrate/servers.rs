@@ -92,7 +92,7 @@ impl Server {
     /// Reads an address.
     pub fn parse(side: Side, address: &str) -> Outcome<Self> {
         let target = Target::parse(address).map_err(|error| side.failed(error))?;
-        let mut target = target.with_default("application_name", APPLICATION);
+        let mut target = target.with_default("application_name", APPLICATION).with_password_file();
         let hidden = std::env::var(PASSWORDS).unwrap_or_default();
         let mut hidden: BTreeMap<String, String> =
             serde_json::from_str(&hidden).unwrap_or_default();
@@ -133,10 +133,13 @@ impl Server {
         if session.row("SELECT current_user").await?.text(0) != role {
             return refuse(format!("Quorate cannot load as the role {role}; upgrade its nodes"));
         }
+        let usual = session.row("SHOW search_path").await?;
         session.run(TRANSFER_SETTINGS).await?;
         session.run("SET default_transaction_isolation = 'read committed'").await?;
         // Checks and generated columns may call routines that rely on the usual search path.
-        session.run("SET search_path = pg_catalog, public").await?;
+        let parts = ["pg_catalog", usual.text(0), "public"].into_iter().filter(|of| !of.is_empty());
+        let path = literal(&Vec::from_iter(parts).join(", "));
+        session.run(&format!("SELECT set_config('search_path', {path}, false)")).await?;
         Ok(session)
     }
 

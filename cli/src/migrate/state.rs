@@ -16,10 +16,10 @@ const CREATE: &str = "CREATE SCHEMA quorate_migrate;
     CREATE UNLOGGED TABLE quorate_migrate.steps (digest text PRIMARY KEY, object text NOT NULL,
         is_of_schema bool NOT NULL, is_skipped bool NOT NULL)";
 
-/// The advisory lock that keeps two commands apart. The wait outlasts the lock of a command whose
-/// node has crashed, and a new leader's grace after that.
-const LOCK: &str = "BEGIN; SET LOCAL lock_timeout = '45s';
-    SELECT pg_advisory_lock(hashtext('quorate_migrate'), hashtext(current_database())); COMMIT";
+/// The advisory lock that keeps two commands apart.
+const LOCK_KEY: &str = "hashtext('quorate_migrate'), hashtext(current_database())";
+/// This outlasts the lock of a command whose node has crashed, and a new leader's grace after that.
+const LOCK_WAIT: &str = "45s";
 
 /// The phases, in their order. A switch leads from `Following` through `Stopping` and `Switching`
 /// to `Following` again, with the other leader.
@@ -101,7 +101,7 @@ async fn identity(source: &mut Session) -> Outcome<String> {
 }
 
 /// A session in the new database; `None` if that does not exist.
-async fn enter(target: &Server) -> Outcome<Option<Session>> {
+pub async fn enter(target: &Server) -> Outcome<Option<Session>> {
     let mut first = target.with_database(quorate_gateway::DATABASE).connect().await?;
     let row =
         first.row("SELECT version() ~ 'Quorate', current_setting('is_superuser')::bool").await?;
@@ -127,7 +127,15 @@ async fn stored(quorate: &mut Session) -> Outcome<Option<State>> {
 }
 
 async fn lock(quorate: &mut Session) -> Outcome {
-    match quorate.run(LOCK).await {
+    if quorate.row(&format!("SELECT pg_try_advisory_lock({LOCK_KEY})")).await?.is_true(0) {
+        return Ok(());
+    }
+    eprintln!("waiting for another command that works on this move");
+    let lock = format!("SELECT pg_advisory_lock({LOCK_KEY})");
+    match quorate
+        .run(&format!("BEGIN; SET LOCAL lock_timeout = '{LOCK_WAIT}'; {lock}; COMMIT"))
+        .await
+    {
         Err(error) if error.code() == Some("55P03") => {
             refuse("another command is working on this move")
         }

@@ -112,7 +112,9 @@ fn now() -> Instant {
 impl Session {
     /// Connects.
     pub async fn open(options: &ShellOptions, console: Console) -> Result<Self, ShellError> {
-        let target = Target::parse(&options.url)?.with_certs(options.certs_dir.as_deref());
+        let target = Target::parse(&options.url)?
+            .with_password_file()
+            .with_certs(options.certs_dir.as_deref());
         let target = target.with_default("application_name", APPLICATION);
         let wire = Wire::connect(&target).await?;
         let interrupts = signal(SignalKind::interrupt())

@@ -382,6 +382,15 @@ impl Executor {
         }
     }
 
+    /// A block that reads the past can store a result in a new table, which nobody else can write.
+    fn restrictions_on_new_table(&self) -> Restrictions {
+        let usual = self.restrictions();
+        match self.txn.in_block() {
+            true => Restrictions { read_only: self.settings.cached().read_only, ..usual },
+            false => usual,
+        }
+    }
+
     fn planner(&mut self) -> StatementPlanner<'_> {
         StatementPlanner {
             gateway: &self.gateway,

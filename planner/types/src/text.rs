@@ -43,7 +43,7 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
         PgType::Interval => cell::interval_datum(crate::interval_text::parse_interval(text)?)?,
         PgType::Void => Datum::VOID,
         PgType::Json => {
-            crate::json::parse(text)?;
+            crate::json::outline(text)?;
             Datum::from(text.to_owned())
         }
         PgType::Jsonb => Datum::from(crate::json::to_jsonb(text)?),

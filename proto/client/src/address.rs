@@ -103,7 +103,8 @@ pub fn split_password(address: &str) -> Result<(String, Option<String>), String>
     let mut rest = take_parameters(address, |name, value| {
         let is_password = name == "password";
         password = is_password.then_some(value).or(password.take());
-        is_password
+        // The password of a key is never used, and must not be shown either.
+        is_password || name == "sslpassword"
     })?;
     // The last `@` before the query ends the credentials, so no part of a password is left.
     let before_query = if is_url(&rest) { url_parameters(&rest).0 } else { "" };

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use quorate_proto::tls::x509;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
@@ -21,9 +24,16 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::address::take_parameters;
+use crate::plain_certificates;
 
 /// What a client sends to ask for encryption.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+
+/// The value of `sslrootcert` that trusts the authorities of the operating system.
+const SYSTEM: &str = "system";
+/// Where systems keep those.
+const SYSTEM_FILES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// `sslmode`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,6 +115,11 @@ impl Encryption {
             }
             true
         })?;
+        if root.as_deref() == Some(SYSTEM)
+            && *named.get_or_insert_with(|| "verify-full".into()) != "verify-full"
+        {
+            return Err(String::from("sslrootcert=system needs sslmode=verify-full"));
+        }
         let found = Self {
             named_mode: named.as_deref().map(mode).transpose()?,
             root: root.map(PathBuf::from),
@@ -202,15 +217,29 @@ impl Encryption {
         connector.connect(name, socket).await
     }
 
+    /// The file of the authorities to trust. Without a name, it is libpq's.
+    fn root_file(&self) -> Option<PathBuf> {
+        match &self.root {
+            Some(name) if name == Path::new(SYSTEM) => {
+                let usual = || SYSTEM_FILES.iter().map(PathBuf::from).find(|path| path.exists());
+                variable("SSL_CERT_FILE").map(PathBuf::from).or_else(usual)
+            }
+            Some(path) => Some(path.clone()),
+            None => Some(Path::new(&variable("HOME")?).join(".postgresql/root.crt"))
+                .filter(|path| path.exists()),
+        }
+    }
+
     fn config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(ring::default_provider());
-        let signed = match (&self.root, self.mode() >= Mode::VerifyCa) {
+        let mut trusted = Vec::<CertificateDer<'static>>::new();
+        let signed = match (self.root_file(), self.mode() >= Mode::VerifyCa) {
             (Some(path), true) => {
                 let wrong = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
+                let all = CertificateDer::pem_file_iter(&path).and_then(Iterator::collect);
+                trusted = all.map_err(|e| wrong(&e))?;
                 let mut roots = RootCertStore::empty();
-                for found in CertificateDer::pem_file_iter(path).map_err(|e| wrong(&e))? {
-                    roots.add(found.map_err(|e| wrong(&e))?).map_err(|e| wrong(&e))?;
-                }
+                roots.add_parsable_certificates(trusted.iter().cloned());
                 let roots = Arc::new(roots);
                 let verifier =
                     WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build();
@@ -222,7 +251,7 @@ impl Encryption {
             _ => None,
         };
         let by_name = self.mode() == Mode::VerifyFull;
-        let verifier = Arc::new(Verifier { signed, by_name, provider: provider.clone() });
+        let verifier = Arc::new(Verifier { signed, trusted, by_name, provider: provider.clone() });
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|e| e.to_string())?
@@ -232,6 +261,12 @@ impl Encryption {
         let failed = |path: &Path, why: String| format!("{}: {why}", path.display());
         let chain = CertificateDer::pem_file_iter(crt).and_then(Iterator::collect);
         let chain = chain.map_err(|e| failed(crt, e.to_string()))?;
+        if std::fs::read_to_string(key).is_ok_and(|text| text.contains("ENCRYPTED")) {
+            return Err(failed(
+                key,
+                "the key is encrypted; decrypt a copy with `openssl pkey`".into(),
+            ));
+        }
         let key = PrivateKeyDer::from_pem_file(key).map_err(|e| failed(key, e.to_string()))?;
         builder.with_client_auth_cert(chain, key).map_err(|e| e.to_string())
     }
@@ -241,6 +276,7 @@ impl Encryption {
 #[derive(Debug)]
 struct Verifier {
     signed: Option<Arc<WebPkiServerVerifier>>,
+    trusted: Vec<CertificateDer<'static>>,
     by_name: bool,
     provider: Arc<CryptoProvider>,
 }
@@ -255,10 +291,20 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let Some(signed) = &self.signed else { return Ok(ServerCertVerified::assertion()) };
-        match signed.verify_server_cert(certificate, between, name, ocsp, now) {
+        let checked = match plain_certificates::is_plain(certificate) {
+            false => signed.verify_server_cert(certificate, between, name, ocsp, now),
+            true if plain_certificates::is_trusted((certificate, between), &self.trusted, now) => {
+                Err(CertificateError::NotValidForName.into())
+            }
+            true => Err(CertificateError::UnknownIssuer.into()),
+        };
+        match checked {
+            // The name is checked last, so the rest is in order.
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.by_name => Ok(ServerCertVerified::assertion()),
+            )) if !self.by_name || plain_certificates::names_host(certificate, name) => {
+                Ok(ServerCertVerified::assertion())
+            }
             other => other,
         }
     }
@@ -270,7 +316,13 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
+        if plain_certificates::key_of_version_1(certificate).is_none() {
+            return verify_tls12_signature(message, certificate, signed, algorithms);
+        }
+        match plain_certificates::has_signed_message(certificate, (message, signed), algorithms) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
     }
 
     fn verify_tls13_signature(
@@ -280,7 +332,12 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
+        match plain_certificates::key_of_version_1(certificate) {
+            Some(key) => {
+                verify_tls13_signature_with_raw_key(message, &key.into(), signed, algorithms)
+            }
+            None => verify_tls13_signature(message, certificate, signed, algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

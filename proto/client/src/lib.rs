@@ -9,6 +9,8 @@
 pub mod address;
 pub mod encryption;
 mod error;
+mod password_file;
+mod plain_certificates;
 mod pooling;
 pub mod queries;
 mod target;

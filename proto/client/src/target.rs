@@ -6,13 +6,40 @@ use std::time::Duration;
 use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 
-use crate::address::pair;
-use crate::encryption::Encryption;
+use crate::address::{pair, take_parameters};
+use crate::encryption::{Encryption, variable};
 use crate::error::ClientError;
+use crate::password_file;
 
 /// How long connecting may take, unless the address says otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_PORT: u16 = 5432;
+
+/// libpq's directory of sockets on Debian.
+const SOCKETS: &str = "/var/run/postgresql";
+
+/// Whether a parameter of libpq changes nothing for this client. One that asks for a protection
+/// which it lacks stays an error.
+fn is_idle(name: &str, value: &str) -> bool {
+    match name {
+        "gssencmode" => value != "require",
+        "sslcertmode" => value == "allow",
+        "ssl_min_protocol_version" => value != "TLSv1.3",
+        _ => [
+            "client_encoding",
+            "fallback_application_name",
+            "gssdelegation",
+            "gsslib",
+            "keepalives_count",
+            "krbsrvname",
+            "ssl_max_protocol_version",
+            "sslcompression",
+            "sslpassword",
+            "sslsni",
+        ]
+        .contains(&name),
+    }
+}
 
 /// Where a server is.
 #[derive(Clone, Debug)]
@@ -36,6 +63,8 @@ pub struct Target {
     pub names_database: bool,
     /// The password.
     pub password: Option<Vec<u8>>,
+    /// `passfile`, or libpq's usual file if that is wanted.
+    pub(crate) password_file: Option<PathBuf>,
     pub(crate) encryption: Encryption,
     pub(crate) timeout: Duration,
     /// Further parameters of the startup message.
@@ -83,13 +112,32 @@ impl Target {
     pub fn parse(url: &str) -> Result<Self, ClientError> {
         let bad = |reason: String| ClientError::Address(reason);
         let (url, encryption) = Encryption::take_from(url).map_err(bad)?;
-        let config: Config = url.parse().map_err(|error: tokio_postgres::Error| {
-            let source = std::error::Error::source(&error).map(ToString::to_string);
-            bad(source.unwrap_or_else(|| error.to_string()))
-        })?;
+        let mut password_file = None;
+        let url = take_parameters(&url, |name, value| {
+            let is_taken = name == "passfile" || is_idle(name, &value);
+            password_file = (name == "passfile").then(|| value.into()).or(password_file.take());
+            is_taken
+        });
+        let config: Config =
+            url.map_err(bad)?.parse().map_err(|error: tokio_postgres::Error| {
+                let source = std::error::Error::source(&error).map(ToString::to_string);
+                bad(source.unwrap_or_else(|| error.to_string()))
+            })?;
         let ports = config.get_ports();
         let port = |index: usize| ports.get(index).or(ports.first()).copied();
-        let hosts = config.get_hosts().iter().enumerate();
+        let mut hosts = config.get_hosts().to_vec();
+        if hosts.is_empty() {
+            hosts.extend(config.get_hostaddrs().iter().map(|host| Host::Tcp(host.to_string())));
+        }
+        if hosts.is_empty() && config.get_dbname().is_some() {
+            let usual = variable("PGHOST").unwrap_or_else(|| SOCKETS.into());
+            hosts.push(if usual.starts_with('/') {
+                Host::Unix(usual.into())
+            } else {
+                Host::Tcp(usual)
+            });
+        }
+        let hosts = hosts.iter().enumerate();
         let places: Vec<Place> = hosts
             .map(|(index, host)| {
                 let port = port(index).unwrap_or(DEFAULT_PORT);
@@ -121,10 +169,38 @@ impl Target {
             database,
             names_database,
             password,
+            password_file,
             encryption,
             timeout,
             parameters,
         })
+    }
+
+    /// Takes a missing password from libpq's file.
+    #[must_use]
+    pub fn with_password_file(mut self) -> Self {
+        self.password_file = self.password_file.or_else(password_file::usual_path);
+        self
+    }
+
+    /// The password for one of the servers.
+    pub(crate) fn password_at(&self, place: &Place) -> Option<Vec<u8>> {
+        let stored = || {
+            let (host, port) = place.parts();
+            let host = if host == SOCKETS { "localhost" } else { &host };
+            let wanted = [host, &port.to_string(), &self.database, &self.user];
+            password_file::find(self.password_file.as_deref()?, wanted)
+        };
+        self.password
+            .clone()
+            .filter(|given| !given.is_empty())
+            .or_else(stored)
+            .or_else(|| self.password.clone())
+    }
+
+    /// The password for the first server that has one.
+    pub fn first_password(&self) -> Option<Vec<u8>> {
+        self.places.iter().find_map(|place| self.password_at(place))
     }
 
     /// Adds a parameter of the startup message, unless the address has it.
@@ -164,7 +240,10 @@ impl Target {
     }
 
     pub(crate) fn password(&self) -> Result<&[u8], String> {
-        let missing = || "the server asks for a password; give one in PGPASSWORD".to_owned();
+        let missing = || {
+            "the server asks for a password; give one in PGPASSWORD or in ~/.pgpass, with mode 0600"
+                .to_owned()
+        };
         self.password.as_deref().ok_or_else(missing)
     }
 }
@@ -208,6 +287,13 @@ mod tests {
         assert_eq!(target.database, "me");
         assert!(matches!(Target::parse("nonsense"), Err(ClientError::Address(_))));
         assert!(Target::parse("postgres://me@h/d?sslmode=require").is_ok());
+        let idle = "gssencmode=prefer&keepalives_count=3&client_encoding=utf8&sslpassword=p";
+        assert!(Target::parse(&format!("postgres://me@h/d?{idle}")).is_ok());
+        assert!(Target::parse("postgres://me@h/d?gssencmode=require").is_err());
+        assert_eq!(
+            Target::parse("hostaddr=10.0.0.1").expect("parses").servers(),
+            ["10.0.0.1:5432"]
+        );
     }
 
     #[test]

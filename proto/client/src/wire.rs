@@ -150,6 +150,7 @@ impl Wire {
     /// A password on whose normalization libpq and our SCRAM client disagree is tried in libpq's
     /// form first, and then in the form that earlier releases stored.
     async fn connect_to(place: &Place, target: &Target) -> Result<Self, String> {
+        let target = &Target { password: target.password_at(place), ..target.clone() };
         if let Some(password) = target.password.as_deref().and_then(equivalent_for_rfc_client) {
             let as_libpq = Target { password: Some(password), ..target.clone() };
             if let Ok(wire) = Self::log_in(place, &as_libpq).await {

@@ -46,6 +46,7 @@ mod meanings;
 mod metrics;
 mod migrations;
 mod moving;
+mod moving_safely;
 mod nesting;
 mod numbers;
 mod orchestrated;

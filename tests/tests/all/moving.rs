@@ -19,12 +19,12 @@ use crate::replication::{LIMIT, assert_success, run, tpcc};
 use crate::snapshots::text;
 
 /// The addresses of the database `shop` on both sides.
-struct Move {
-    from: String,
-    to: String,
+pub struct Move {
+    pub from: String,
+    pub to: String,
 }
 
-async fn connect(url: &str) -> Client {
+pub async fn connect(url: &str) -> Client {
     bank::connect(url).await.expect("it answers")
 }
 
@@ -38,14 +38,14 @@ fn said(output: &Output) -> String {
 
 impl Move {
     /// Creates the source's database. Returns the move and a session in that database.
-    async fn new(postgres: &Postgres, to: &str, options: &str) -> (Self, Client) {
+    pub async fn new(postgres: &Postgres, to: &str, options: &str) -> (Self, Client) {
         run(&connect(&postgres.url()).await, &format!("CREATE DATABASE shop {options}")).await;
         let this = Self { from: shop(&postgres.url()), to: shop(to) };
         let source = connect(&this.from).await;
         (this, source)
     }
 
-    fn start(&self, args: &[&str]) -> Child {
+    pub fn start(&self, args: &[&str]) -> Child {
         let mut command = Command::new(cluster::binary());
         command.arg("migrate").args(args).arg(self.from.replace('@', ":hunter2@"));
         command.env("QUORATE_MIGRATE_TO", &self.to).stdin(Stdio::null());
@@ -53,12 +53,12 @@ impl Move {
     }
 
     /// Runs a phase, checks its exit code, and returns what it has said.
-    fn run(&self, args: &[&str], code: i32) -> String {
+    pub fn run(&self, args: &[&str], code: i32) -> String {
         ended(self.start(args), code)
     }
 }
 
-fn ended(child: Child, code: i32) -> String {
+pub fn ended(child: Child, code: i32) -> String {
     let output = tokio::task::block_in_place(|| child.wait_with_output()).expect("it ends");
     assert_eq!(output.status.code(), Some(code), "{}", said(&output));
     assert!(!said(&output).contains("hunter2"));

@@ -4,6 +4,7 @@
 //! * `paths` finds routines that would fail there without a search path.
 //! * `replay` creates the schema in a temporary cluster, and prepares the application's statements.
 //! * `source` asks the source's catalog for what a dump does not show.
+//! * `values` tries rows in that cluster.
 //! * `shard_keys` follows the foreign keys.
 
 mod owners;
@@ -11,6 +12,9 @@ mod paths;
 mod replay;
 mod shard_keys;
 mod source;
+mod values;
+
+use std::collections::BTreeMap;
 
 pub use owners::owners_code;
 pub use paths::paths_of_routines;
@@ -19,7 +23,9 @@ use serde::Serialize;
 pub use source::{identities, large_objects, without_equality};
 
 use super::args::SourceArgs;
+use super::dump::Dumper;
 use super::error::{MigrateError, Outcome, refuse};
+use super::schema::listed;
 use super::servers::{Server, Session, Side};
 use crate::output::say;
 
@@ -51,6 +57,9 @@ struct Report {
     /// `pg_stat_statements`.
     statements: Option<usize>,
     shard_groups: Vec<shard_keys::Group>,
+    /// The objects that cannot be created without a skipped one, each with that one.
+    #[serde(skip)]
+    dependents: BTreeMap<String, String>,
 }
 
 impl Report {
@@ -61,7 +70,23 @@ impl Report {
 
     /// Drops the findings on objects that are left out, and puts those that block first.
     fn settle(&mut self, options: &SourceArgs) {
-        self.findings.retain(|finding| !options.skips(&finding.object));
+        let dependents = std::mem::take(&mut self.dependents);
+        self.findings
+            .retain(|of| !options.skips(&of.object) && !dependents.contains_key(&of.object));
+        let mut others = BTreeMap::<_, Vec<_>>::new();
+        for (object, cause) in &dependents {
+            if object.starts_with("TABLE ") && !object.starts_with("TABLE ATTACH ") {
+                let problem = format!("it is left out with its rows, because it needs {cause}");
+                self.add(Effect::Differs, object, &problem, "Change it in PostgreSQL to keep it.");
+            } else {
+                others.entry(cause).or_default().push(object.as_str());
+            }
+        }
+        for (cause, objects) in others {
+            let problem =
+                format!("these objects need it, and are left out too: {}", listed(objects));
+            self.add(Effect::Differs, cause, &problem, "See whether the application needs them.");
+        }
         self.findings.sort_by_key(|finding| finding.effect);
         self.is_blocked = self.findings.iter().any(|finding| finding.effect == Effect::Blocks);
     }
@@ -97,6 +122,8 @@ async fn examine(
     {
         return refuse("the source must be PostgreSQL 13 or later");
     }
+    // A missing program is named before any long work.
+    Dumper::new(&source, options).await?;
     let mut report = Report::default();
     source::examine(&mut source, &mut report).await?;
     if is_live {

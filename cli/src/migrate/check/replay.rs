@@ -4,14 +4,15 @@ use quorate_cli::shell::splitter::{Piece, Splitter};
 use quorate_client::ClientError;
 use quorate_client::queries::identifier;
 
-use super::{Effect, Report};
+use super::{Effect, Report, values};
 use crate::args::DemoArgs;
 use crate::demo::Cluster;
 use crate::migrate::args::SourceArgs;
 use crate::migrate::definitions::{self, Definitions};
-use crate::migrate::dump::{Dumper, Step};
+use crate::migrate::dump::{Dumper, Section, Step};
 use crate::migrate::error::{MigrateError, Outcome, explained};
 use crate::migrate::globals::Globals;
+use crate::migrate::left_out::{LeftOut, is_missing};
 use crate::migrate::progress::{Progress, Unit};
 use crate::migrate::schema::{is_existing_role, run_step};
 use crate::migrate::servers::{Server, Session, Side};
@@ -22,7 +23,7 @@ const STATEMENTS_MAX: usize = 5_000;
 const SHOWN_CHARACTERS: usize = 300;
 
 /// The error of a statement that Quorate has refused. Any other error ends the check.
-fn refusal(error: MigrateError) -> Outcome<ClientError> {
+pub(super) fn refusal(error: MigrateError) -> Outcome<ClientError> {
     match error {
         MigrateError::Server { error: error @ ClientError::Server(_), .. } => Ok(error),
         other => Err(other),
@@ -34,7 +35,6 @@ fn report_refused(step: &Step, error: &ClientError, report: &mut Report) {
         ClientError::Server(message) => message.hint.as_ref().map(|hint| format!("{hint} ")),
         _ => None,
     };
-    let is_missing = matches!(error.code(), Some("42P01" | "42704" | "42883" | "3F000"));
     let skip = format!("--skip '{}'", step.object.replace('\'', r"'\''"));
     let skip = if step.object.starts_with("TABLE ") {
         skip + ", which leaves its rows behind"
@@ -43,10 +43,10 @@ fn report_refused(step: &Step, error: &ClientError, report: &mut Report) {
     };
     let remedy = match () {
         () if step.is_optional => String::from("The move goes on without it."),
-        () if is_missing
+        () if is_missing(error.code())
             && report.findings.iter().any(|earlier| earlier.effect == Effect::Blocks) =>
         {
-            format!("It may need an object that is refused above. Settle that, or pass {skip}.")
+            String::from("It may need an object that is refused above. Settle or skip that one.")
         }
         () => format!(
             "{}Change or drop it in PostgreSQL, or leave it out with {skip}.",
@@ -105,32 +105,62 @@ async fn check_bodies(steps: &[&Step], scratch: &mut Session, report: &mut Repor
     Ok(())
 }
 
-async fn create_schema(
-    steps: &[Step],
-    options: &SourceArgs,
+/// Runs some steps, and returns those that have succeeded.
+async fn create<'s>(
+    steps: impl Iterator<Item = &'s Step>,
+    skipped: &mut LeftOut<'_>,
     scratch: &mut Session,
     report: &mut Report,
-) -> Outcome {
+) -> Outcome<Vec<&'s Step>> {
+    let steps = Vec::from_iter(steps);
     let progress = Progress::begin("trying the schema", steps.len() as u64, Unit::Objects);
     let mut created = Vec::new();
-    for (step, count) in steps.iter().zip(1..).filter(|(step, _)| !options.skips(&step.object)) {
+    for (step, count) in steps.into_iter().zip(1..) {
         match run_step(scratch, step, "").await {
             Ok(notices) => {
                 created.push(step);
                 for notice in notices.iter().filter(|notice| !notice.contains("already")) {
-                    report.add(
-                        Effect::Differs,
-                        &step.object,
-                        notice,
-                        "See whether the application relies on it.",
-                    );
+                    let remedy = "See whether the application relies on it.";
+                    report.add(Effect::Differs, &step.object, notice, remedy);
                 }
             }
             Err(error) if is_existing_role(step, &error) => {}
-            Err(error) => report_refused(step, &refusal(error)?, report),
+            Err(error) => match skipped.cause(step, &error).await? {
+                Some(cause) => drop(report.dependents.insert(step.object.clone(), cause)),
+                None => report_refused(step, &refusal(error)?, report),
+            },
         }
         progress.set(count);
     }
+    Ok(created)
+}
+
+/// Creates the schema in the order of a move. With a `source`, some of its rows are there while the
+/// indexes are built.
+async fn create_schema(
+    (steps, dumper): (&[Step], &Dumper),
+    options: &SourceArgs,
+    (source, scratch): (Option<&mut Session>, &mut Session),
+    report: &mut Report,
+) -> Outcome {
+    let of = |sections: std::ops::RangeInclusive<Section>| {
+        steps.iter().filter(move |of| sections.contains(&of.section) && !options.skips(&of.object))
+    };
+    let skipped = &mut LeftOut::new(options, dumper);
+    let mut created =
+        create(of(Section::Roles..=Section::Tables), skipped, scratch, report).await?;
+    let filled = match source {
+        Some(source) => values::try_all([source, scratch], report).await?,
+        None => Vec::new(),
+    };
+    created
+        .extend(create(of(Section::Indexes..=Section::Indexes), skipped, scratch, report).await?);
+    // A few rows of each table would violate the foreign keys.
+    for table in &filled {
+        scratch.writer_of(table).await?.run(&format!("TRUNCATE {}", table.sql)).await?;
+    }
+    let last = of(Section::References..=Section::References);
+    created.extend(create(last, skipped, scratch, report).await?);
     check_bodies(&created, scratch, report).await
 }
 
@@ -205,7 +235,7 @@ async fn prepare_statements(
 /// Creates the source's roles and schema in a new database of a cluster, which it returns.
 async fn replay(
     url: &str,
-    source: &mut Session,
+    (source, with_rows): (&mut Session, bool),
     options: &SourceArgs,
     report: &mut Report,
 ) -> Outcome<Server> {
@@ -221,8 +251,10 @@ async fn replay(
         report.add(Effect::Blocks, "LOCALE", &explained(&refusal(error)?), remedy);
         session.run(&create).await?;
     }
-    globals.steps.extend(Dumper::new(source, options).await?.steps().await?);
-    create_schema(&globals.steps, options, &mut target.connect().await?, report).await?;
+    let dumper = Dumper::new(source, options).await?;
+    globals.steps.extend(dumper.steps().await?);
+    let sessions = (with_rows.then_some(source), &mut target.connect().await?);
+    create_schema((&globals.steps, &dumper), options, sessions, report).await?;
     Ok(target)
 }
 
@@ -248,7 +280,7 @@ pub(super) async fn examine(
 ) -> Outcome {
     let cluster = scratch_cluster().await?;
     let examining = async {
-        let target = replay(&cluster.url(), source, options, report).await?;
+        let target = replay(&cluster.url(), (source, true), options, report).await?;
         if with_statements { prepare_statements(source, &target, report).await } else { Ok(()) }
     };
     let result = examining.await;
@@ -267,7 +299,7 @@ pub async fn definitions_in_quorate(
     let cluster = scratch_cluster().await?;
     let mut report = Report::default();
     let reading = async {
-        let target = replay(&cluster.url(), source, options, &mut report).await?;
+        let target = replay(&cluster.url(), (source, false), options, &mut report).await?;
         definitions::read(&mut target.connect().await?).await
     };
     let result = reading.await;
@@ -276,6 +308,7 @@ pub async fn definitions_in_quorate(
     let is_of_roles =
         |object: &str| ["ROLE ", "MEMBERSHIP "].iter().any(|kind| object.starts_with(kind));
     report.findings.retain(|found| found.effect == Effect::Blocks && !is_of_roles(&found.object));
+    report.dependents.clear();
     report.enforce(options).and(result)
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::store::impact::{LockSet, is_object, is_of_session};
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, Link, ObjectId, TableDef};
 use quorate_planner::ddl::locks::Trial;
+use quorate_planner::ddl::views::{RelationKind, ViewOp};
 use quorate_planner::ddl::{DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::System;
@@ -42,7 +43,11 @@ impl Executor {
         objects: &[ObjectId],
         text: &str,
     ) -> Result<bool, SqlError> {
-        self.restrictions().check_may_write(op.tag())?;
+        let makes_table =
+            matches!(op, DdlOp::View(ViewOp::Create(new)) if new.kind == RelationKind::Table);
+        let restrictions =
+            if makes_table { self.restrictions_on_new_table() } else { self.restrictions() };
+        restrictions.check_may_write(op.tag())?;
         // Passwords are costly to prepare, and neither statement waits for transactions.
         if matches!(op, DdlOp::Database(_) | DdlOp::Role(_)) {
             return Ok(false);

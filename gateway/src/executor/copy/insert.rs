@@ -11,6 +11,7 @@ use quorate_planner::rows::{Encoded, Encoder, RowBuffer, Run, supervised};
 use quorate_planner::session::nested::Admit as _;
 
 use crate::executor::Executor;
+use crate::executor::transaction::Open;
 
 /// A running bulk insert.
 pub struct BulkInsert {
@@ -47,7 +48,13 @@ impl BulkInsert {
 
     /// Starts a bulk insert in the open transaction.
     pub(crate) fn begin(executor: &Executor, plan: CopyIn) -> Result<Self, SqlError> {
-        executor.admission().admit(&plan.demands(), &*executor.txn.running()?.txn)?;
+        let demands = plan.demands();
+        let Open { txn, schema, .. } = executor.txn.running()?;
+        let mut admission = executor.admission();
+        if demands.tables.iter().all(|id| schema.view.base.catalog.table_by_id(*id).is_none()) {
+            admission.restrictions = executor.restrictions_on_new_table();
+        }
+        admission.admit(&demands, &**txn)?;
         Ok(Self { plan, events: Events::default(), has_begun: false, rows: 0 })
     }
 

@@ -58,10 +58,26 @@ fn column(expr: &Expr) -> Option<String> {
     }
 }
 
-/// The addresses of the names in an expression that select a field, as `x` does in `(p).x`.
-fn fields_in(expr: &Expr) -> Vec<*const Expr> {
+/// The form in a call of `normalize`, such as `NFC`.
+fn normal_form(expr: &Expr) -> Option<&Expr> {
+    let Expr::Function(call) = expr else { return None };
+    let FunctionArguments::List(list) = &call.args else { return None };
+    let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(form @ Expr::Identifier(word)))] =
+        &list.args[..]
+    else {
+        return None;
+    };
+    let is_form = ["nfc", "nfd", "nfkc", "nfkd"].contains(&&*folded(word));
+    let name = call.name.0.last()?.as_ident()?;
+    (is_form && folded(name) == "normalize").then_some(form)
+}
+
+/// The addresses of the names in an expression that are no columns: the fields, as `x` in `(p).x`,
+/// and the keywords that stand for arguments.
+fn other_names_in(expr: &Expr) -> Vec<*const Expr> {
     let mut found = Vec::new();
     let _ = walk::expressions(expr, |part| {
+        found.extend(normal_form(part).map(std::ptr::from_ref));
         if let Expr::CompoundFieldAccess { access_chain, root } = part
             && !matches!(**root, Expr::Identifier(_))
         {
@@ -78,10 +94,10 @@ fn fields_in(expr: &Expr) -> Vec<*const Expr> {
 /// The columns that an expression names, each once.
 pub fn columns_in(expr: &Expr) -> Vec<String> {
     let mut found = Vec::new();
-    let fields = fields_in(expr);
+    let others = other_names_in(expr);
     let _ = walk::expressions(expr, |part| {
         if let Some(name) = column(part).filter(|name| !found.contains(name))
-            && !fields.contains(&std::ptr::from_ref(part))
+            && !others.contains(&std::ptr::from_ref(part))
         {
             found.push(name);
         }
@@ -109,10 +125,10 @@ pub fn with_columns_renamed(sql: &str, new: impl Fn(&str) -> Option<String>) -> 
 
 /// Renames the columns for which `new` has a name.
 pub fn rename_columns(expr: &mut Expr, new: impl Fn(&str) -> Option<Ident>) {
-    let fields = fields_in(expr);
+    let others = other_names_in(expr);
     let _ = walk::expressions_mut(expr, |part| {
         if let Some(to) = column(part).and_then(|name| new(&name))
-            && !fields.contains(&std::ptr::from_ref(part))
+            && !others.contains(&std::ptr::from_ref(part))
         {
             *part = Expr::Identifier(to);
         }

@@ -67,7 +67,9 @@ fn check_temporary_reads(new: &NewRelation, build: &Build<'_>) -> SqlResult<()> 
 
 /// Binds a query that the catalog keeps. It sees the relations as `known` describes them.
 pub(crate) fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bound> {
-    bound_by(build.plain().within_view(known), sql)
+    // A definition may name a materialized view that has no rows yet.
+    let purpose = quorate_bind::Purpose { fills: true, ..Default::default() };
+    bound_by(build.binder(purpose, Vec::new()).within_view(known), sql)
 }
 
 /// Binds a query, and refuses it if the catalog cannot keep it.

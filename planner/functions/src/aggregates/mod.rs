@@ -163,7 +163,7 @@ fn extreme_type(ty: PgType) -> Option<PgType> {
         PgType::Simple(Simple::Cidr) => PgType::Simple(Simple::Inet),
         PgType::Simple(Simple::Citext | Simple::Inet | Simple::TimeTz | Simple::Money) => ty,
         PgType::Simple(Simple::Collated(text)) => text.with_base(PgType::Text).ty(),
-        PgType::Simple(Simple::Tid | Simple::Xid8) => ty,
+        PgType::Simple(Simple::Tid | Simple::Xid8 | Simple::Lsn) => ty,
         Bool | Uuid | Bytea | Void | Json | Jsonb | PgType::Simple(_) => return None,
         ty => ty.without_modifier(),
     })
