@@ -73,6 +73,9 @@ pub struct Progress {
     pub position: u64,
     /// The commit position of a transaction to skip.
     pub skip: Option<u64>,
+    /// As in [`Status`], which gets it only later. A worker of an earlier release resets it.
+    #[serde(default)]
+    pub missing_rows: u64,
 }
 
 /// How far a table is copied. It commits with the rows.
@@ -270,9 +273,12 @@ impl Subscription {
     async fn read(txn: &dyn KvTxn, definition: Definition) -> SqlResult<Self> {
         let key = |kind: Kind| kind.key(definition.id, "");
         let tables = scan(txn, key(Kind::Table)).await?.into_iter();
+        let progress: Progress = get(txn, key(Kind::Progress)).await?.unwrap_or_default();
+        let mut status: Status = get(txn, key(Kind::Status)).await?.unwrap_or_default();
+        status.missing_rows = status.missing_rows.max(progress.missing_rows);
         Ok(Self {
-            progress: get(txn, key(Kind::Progress)).await?.unwrap_or_default(),
-            status: get(txn, key(Kind::Status)).await?.unwrap_or_default(),
+            progress,
+            status,
             tables: tables
                 .map(|(name, state)| (QualifiedName::from_stored(&name), state))
                 .collect(),

@@ -156,7 +156,9 @@ impl Applying<'_> {
         self.flush().await?;
         self.worker.check_owner()?;
         let skip = self.progress.skip.filter(|skip| *skip >= self.reached.0);
-        let new = Progress { position: self.reached.0, skip, ..self.progress };
+        let known = self.worker.status.lock().missing_rows.max(self.progress.missing_rows);
+        let missing_rows = known + self.batch.missing_rows;
+        let new = Progress { position: self.reached.0, skip, missing_rows, ..self.progress };
         let definition = &self.worker.definition;
         if self.batch.is_open {
             definition.advance(&*self.session.transaction()?, [self.progress, new]).await?;
@@ -173,7 +175,7 @@ impl Applying<'_> {
             tracing::warn!(name = definition.name, missing_rows, "a subscription lacks rows");
         }
         let mut status = self.worker.status.lock();
-        status.missing_rows += missing_rows;
+        status.missing_rows = new.missing_rows;
         status.current_at_us = status.current_at_us.max(self.reached_at_us);
         // A keepalive before a transaction that fails again is no sign of health.
         status.error.take_if(|_| self.reached > self.single_until);
