@@ -281,7 +281,7 @@ CREATE TABLE halves (id int PRIMARY KEY, e halfvec(2))
 REVOKE EXECUTE ON FUNCTION pg_sleep_for(interval) FROM PUBLIC
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks ListedDefinitions Meanings CaseRules ColumnNumbers DatabaseLimits
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks ListedDefinitions Meanings CaseRules ColumnNumbers DatabaseLimits OrderedChanges
 CREATE EXTENSION pgcrypto SCHEMA shop
 CREATE TABLE lease (span interval day to second, ends text)
 CREATE INDEX ON lease (to_date(ends, 'YYYY'))
@@ -307,3 +307,6 @@ CREATE INDEX ON embedded USING hnsw (e vector_l2_ops)
 INSERT INTO embedded VALUES (1, '[1,2]'), (2, NULL)
 CREATE TABLE dropped AS SELECT * FROM wide
 DROP TABLE dropped
+CREATE TABLE streamed (id int PRIMARY KEY, code int UNIQUE)
+CREATE PUBLICATION ordered FOR TABLE streamed
+DO $$ BEGIN INSERT INTO streamed VALUES (1, 1); UPDATE streamed SET id = 2, code = 2; ALTER TABLE streamed ADD note text; END $$

@@ -1,0 +1,10 @@
+CREATE TABLE seat (id int PRIMARY KEY, code text UNIQUE, price int, notes json);
+CREATE PUBLICATION seats FOR TABLE seat;
+INSERT INTO seat SELECT g, 's' || g, g, '"a\u0000"' FROM generate_series(1, 120) g;
+BEGIN;
+UPDATE seat SET id = id + 1000, code = 'moved' WHERE id = 7;
+ALTER TABLE seat ALTER price TYPE bigint USING price * 100;
+DELETE FROM seat WHERE id = 8;
+COMMIT;
+CREATE ROLE follower LOGIN REPLICATION;
+ALTER ROLE follower SET quorate.only_database = 'quorate';
