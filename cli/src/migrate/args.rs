@@ -70,11 +70,12 @@ pub enum Command {
 /// The database that moves.
 #[derive(Debug, Clone, Args)]
 pub struct SourceArgs {
-    /// The PostgreSQL database, as a URL or name=value pairs; PGPASSWORD or ~/.pgpass may give the password
+    /// The PostgreSQL database, as a URL or name=value pairs; PGPASSWORD or ~/.pgpass may give the
+    /// password
     #[arg(value_name = "URL", env = "QUORATE_MIGRATE_FROM", hide_env_values = true)]
     pub url: String,
-    /// Leave out an object and what needs it, named as `check` names it; a final * matches any rest;
-    /// may be repeated
+    /// Leave out an object and what needs it, named as `check` names it; a final * matches any
+    /// rest; may be repeated
     #[arg(long, value_name = "OBJECT")]
     pub skip: Vec<String>,
     /// The pg_dump to run [default: one that is at least as new as the server]

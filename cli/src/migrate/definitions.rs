@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::args::matches;
-use super::check;
 use super::error::{MigrateError, Outcome, refuse};
 use super::inventory::USER_RELATIONS;
 use super::schema::listed;
 use super::servers::{Session, Side};
 use super::state::Move;
+use super::{check, spelling};
 use crate::output::say;
 
 /// The length at which a definition is cut off in a message.
@@ -35,10 +35,12 @@ struct Agreed {
 /// The expression for an owner and its grants to others. All superusers count as one owner.
 fn rights(acl: &str, owner: &str) -> String {
     format!(
-        "concat_ws(', ', (SELECT 'owned by ' || rolname FROM pg_roles WHERE oid = {owner} AND NOT rolsuper),
+        "concat_ws(', ',
+            (SELECT 'owned by ' || rolname FROM pg_roles WHERE oid = {owner} AND NOT rolsuper),
             (SELECT string_agg(DISTINCT granted, ', ' ORDER BY granted) FROM (
                 SELECT concat(privilege_type, CASE WHEN is_grantable THEN '*' END, ' to ',
-                    CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE pg_get_userbyid(grantee)::text END) AS granted
+                    CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE pg_get_userbyid(grantee)::text END
+                ) AS granted
                 FROM aclexplode({acl}) WHERE grantee <> {owner}) AS grants
              WHERE granted !~ ' to quorate_migrate'))"
     )
@@ -130,9 +132,12 @@ impl Move {
             return Ok(());
         }
         let options = self.with_left_out().await?;
-        let wanted = check::definitions_in_quorate(&mut self.postgres, &options).await?;
+        let accepted = &self.options.accept;
+        let wanted = check::definitions_in_quorate(&mut self.postgres, &options, accepted).await?;
         let differs = |object: &&str| match (wanted.get(*object), found.get(*object)) {
-            (Some(wanted), found) => Some(wanted) != found,
+            // A dump has the text of a routine as it was typed.
+            (Some(wanted), found) if object.starts_with("FUNCTION ") => Some(wanted) != found,
+            (Some(wanted), found) => found.is_none_or(|found| !spelling::is_same(wanted, found)),
             // The operator has left it out, and may have replaced it.
             (None, _) if source.contains_key(*object) => false,
             (None, Some(_)) if then.postgres.contains_key(*object) => true,

@@ -244,6 +244,9 @@ impl Dumper {
         let complaint = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         match output.stdout {
             dump if output.status.success() => Ok(dump),
+            _ if complaint.contains("unsupported startup parameter") => {
+                refuse(format!("{name} has reached a pooler; name the server itself: {complaint}"))
+            }
             _ if complaint.contains("connection") => {
                 Err(self.source.side.failed(ClientError::Lost { server: name, reason: complaint }))
             }

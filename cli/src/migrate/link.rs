@@ -162,8 +162,8 @@ impl Link<'_> {
         Ok(format!("{}{binding} password={password}", target.conninfo(given.is_some())))
     }
 
-    /// Keeps the role with which PostgreSQL follows from all other databases. An earlier release has
-    /// let it read them.
+    /// Keeps the role with which PostgreSQL follows from all other databases. An earlier release
+    /// has let it read them.
     pub async fn confine_role(&mut self) -> Outcome {
         if self.leader.side() == Side::Postgres {
             return Ok(());
@@ -329,7 +329,7 @@ impl Link<'_> {
         }
     }
 
-    /// The changes that Quorate's subscription has found no row for. PostgreSQL does not count them.
+    /// The changes that Quorate's subscription has found no row for. PostgreSQL counts none.
     pub async fn missing_rows(&mut self) -> Outcome<u64> {
         if self.follower.side() == Side::Postgres {
             return Ok(0);

@@ -24,6 +24,7 @@ mod link;
 mod progress;
 mod schema;
 mod servers;
+mod spelling;
 mod state;
 mod switch;
 mod verify;

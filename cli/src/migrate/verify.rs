@@ -143,7 +143,7 @@ pub async fn all_are_equal(this: &mut Move, tables: Vec<Table>) -> Outcome<bool>
     Ok(are_equal)
 }
 
-/// Compares the materialized views, and prints those that differ with a remark. Returns their count.
+/// Prints the materialized views that differ, with a remark. Returns their count.
 pub async fn differing_views(this: &mut Move, remark: &str) -> Outcome<usize> {
     let options = this.with_left_out().await?;
     let filled = inventory::filled_views(&mut this.quorate).await?;

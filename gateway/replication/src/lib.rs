@@ -15,6 +15,7 @@
 #![allow(clippy::result_large_err, reason = "an SQL error carries its details")]
 
 pub mod command;
+mod database;
 pub mod feed;
 pub mod incoming;
 pub mod plugins;

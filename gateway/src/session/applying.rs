@@ -102,28 +102,34 @@ impl Applier {
         done.and_then(|()| count_in(out))
     }
 
-    /// Runs a `TRUNCATE` of some tables, as the owner of one if that is given. Deletes their rows
-    /// instead if a foreign key is in the way, as that of a partitioned table is, whose partitions
-    /// alone are published.
+    /// Runs a `TRUNCATE` of some tables, as the owner of one if that is given. A foreign key may
+    /// be in the way, as that of a partitioned table is, whose partitions alone are published. With
+    /// `checks`, the rows are then deleted, and the error stays only if one of those queries has a
+    /// row afterwards.
     pub async fn truncate(
         &mut self,
-        tables: &[&QualifiedName],
-        sql: &str,
+        (tables, sql): (&[&QualifiedName], &str),
         as_owner_of: Option<&QualifiedName>,
+        checks: Option<Vec<String>>,
     ) -> SqlResult<()> {
         self.run("SAVEPOINT truncation").await?;
         let truncated = match as_owner_of {
             Some(table) => self.run_on(table, sql, None).await,
             None => self.run(sql).await,
         };
-        match truncated {
-            Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {
+        match (truncated, checks) {
+            (Err(error), Some(checks)) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {
                 self.run("ROLLBACK TO truncation").await?;
                 for table in tables {
                     self.run_on(table, &format!("DELETE FROM {}", quoted(table)), None).await?;
                 }
+                for check in checks {
+                    if self.run(&check).await? > 0 {
+                        return Err(error);
+                    }
+                }
             }
-            done => drop(done?),
+            (done, _) => drop(done?),
         }
         self.run("RELEASE truncation").await.map(drop)
     }

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::roles::On;
+use quorate_planner::catalog::tables::foreign_keys::referring_to_rows;
+use quorate_planner::catalog::{CatalogSnapshot, ColumnId, TableDef};
 use quorate_planner::error::{SqlError, SqlResult};
-use quorate_planner::names::QualifiedName;
+use quorate_planner::names::{QualifiedName, identifier_sql};
 use quorate_replication::incoming::may_pass;
 use quorate_replication::incoming::messages::{
     Event, Relation, RowChange, confirmation, violation,
@@ -97,9 +99,9 @@ struct Batch {
 /// What the subscription has to do with the local table of a published one's name.
 #[derive(Clone, Copy)]
 enum Standing {
-    /// It has all transactions that commit before this position.
+    /// The table has all transactions that commit before this position.
     Copied(u64),
-    /// It waits for a refresh, as in PostgreSQL.
+    /// The table waits for a refresh, as in PostgreSQL.
     New,
     /// The same, but the subscription has followed another table under that name.
     Replaced,
@@ -221,6 +223,38 @@ impl Applying<'_> {
         Ok(Some(table))
     }
 
+    /// The queries that find a row which refers to one of some tables, in the tables that the
+    /// subscription does not follow.
+    fn orphan_queries(&self, catalog: &CatalogSnapshot, names: &[&QualifiedName]) -> Vec<String> {
+        let is_followed =
+            |table: &TableDef| state_of(&self.states, (&table.name, table.id)).is_some();
+        let tables = names.iter().filter_map(|name| catalog.table(name));
+        let mut queries = Vec::new();
+        for (child, key) in tables.flat_map(|table| referring_to_rows(catalog, table.id)) {
+            let Some(parent) = catalog.table_by_id(key.parent) else { continue };
+            if child.partitioning.is_some()
+                || is_followed(child)
+                || catalog.ancestors(child).any(|above| is_followed(above))
+            {
+                continue;
+            }
+            let row = |alias: &str, table: &TableDef, columns: &[ColumnId]| {
+                let columns = columns.iter().filter_map(|id| table.column(*id));
+                Vec::from_iter(columns.map(|of| format!("{alias}.{}", identifier_sql(&of.name))))
+                    .join(", ")
+            };
+            let from = row("c", child, &key.columns);
+            let to = row("p", parent, &key.parent_columns);
+            queries.push(format!(
+                "SELECT 1 FROM {} AS c WHERE ROW({from}) IS NOT NULL
+                 AND NOT EXISTS (SELECT FROM {} AS p WHERE ({to}) = ({from})) LIMIT 1",
+                quoted(&child.name),
+                quoted(&parent.name)
+            ));
+        }
+        queries
+    }
+
     async fn truncate(&mut self, numbers: &[u32], clauses: &str) -> SqlResult<()> {
         let found = numbers.iter().filter_map(|number| self.table(*number).transpose());
         let tables = found.collect::<SqlResult<Vec<_>>>()?;
@@ -234,8 +268,11 @@ impl Applying<'_> {
         let owner = |table: &Table| {
             Some(catalog.access().owner(On::Object(catalog.table(&table.name)?.id)))
         };
+        // A delete would fire other triggers than the truncation.
+        let may_delete = !tables.iter().any(|table| table.has_triggers);
+        let checks = may_delete.then(|| self.orphan_queries(&catalog, &names));
         if tables.iter().all(|table| owner(table) == owner(first)) {
-            return self.session.truncate(&names, &sql, Some(&first.name)).await;
+            return self.session.truncate((&names, &sql), Some(&first.name), checks).await;
         }
         // No owner may truncate them all, and no trigger may run with the subscription's rights.
         if clauses.contains("CASCADE")
@@ -245,7 +282,7 @@ impl Applying<'_> {
             let what = "a replicated TRUNCATE of tables with different owners and replica triggers";
             return Err(SqlError::unsupported(what));
         }
-        self.session.truncate(&names, &sql, None).await
+        self.session.truncate((&names, &sql), None, checks).await
     }
 
     /// Takes a message, and returns whether `stop_lsn` is reached.

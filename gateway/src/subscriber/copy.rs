@@ -94,7 +94,8 @@ impl Copier {
             let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
             return Err(SqlError::new(state, message).with_hint("Empty the table."));
         }
-        self.session.truncate(&[name], &format!("TRUNCATE {table}"), Some(name)).await?;
+        let truncate = format!("TRUNCATE {table}");
+        self.session.truncate((&[name], &truncate), Some(name), Some(Vec::new())).await?;
         self.commit(job, TableState { rows: 0, ..job.state }).await
     }
 

@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn only_an_authority_vouches_for_a_plain_certificate() {
-        // Two authorities of one name, a server that the first has signed, and what that has signed.
+        // Two authorities of one name, a server that the first signed, and what the server signed.
         let all = CertificateDer::pem_slice_iter(include_bytes!("plain_certificates.pem"));
         let [root, other, server, forged] = Vec::from_iter(all.flatten()).try_into().unwrap();
         let year =

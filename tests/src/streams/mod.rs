@@ -1,8 +1,8 @@
 //! Compares logical replication with PostgreSQL's, in both directions.
 //!
 //! Each [drawn](drawing) transaction runs on two publishers. PostgreSQL's subscriber of PostgreSQL
-//! is the reference. PostgreSQL's subscriber of Quorate, and Quorate's of PostgreSQL, must then have
-//! the same rows. Subscribers have a column `own` that no publisher has.
+//! is the reference. PostgreSQL's subscriber of Quorate, and Quorate's of PostgreSQL, must then
+//! have the same rows. Subscribers have a column `own` that no publisher has.
 //!
 //! After each transaction the subscribers get the published rows again, as an operator would see
 //! to after a change of the schema. A scenario ends early if its reference stops at an error.
@@ -163,9 +163,10 @@ impl Sides {
             let filter = publisher.rows(&filter).await.remove(0);
             let cells = COLUMNS.map(|name| format!("coalesce(to_jsonb(t) ->> '{name}', 'NULL')"));
             // PostgreSQL's subscriber would not find such a row without a key.
-            let own = if table == "keyless" { "'NULL'" } else { "id" };
+            let local_value = if table == "keyless" { "'NULL'" } else { "id" };
             let select = format!(
-                "SELECT '(' || concat_ws(', ', id, {}, {own}) || ')' FROM {table} AS t WHERE {filter}",
+                "SELECT '(' || concat_ws(', ', id, {}, {local_value}) || ')'
+                 FROM {table} AS t WHERE {filter}",
                 cells.join(", ")
             );
             let rows = publisher.rows(&select).await;

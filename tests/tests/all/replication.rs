@@ -224,7 +224,8 @@ async fn the_rows_of_a_statement_are_sent_in_an_order_that_keeps_the_subscribers
         "WITH gone AS (DELETE FROM t WHERE id = 50) UPDATE t SET id = 50 WHERE id = 49",
         // This transaction spills, and converts rows that it has written.
         "ALTER TABLE t ADD big text; UPDATE t SET big = repeat(md5(id::text), 20000), id = id + 1;
-         ALTER TABLE t ALTER place TYPE bigint; UPDATE t SET place = place + 1; ALTER TABLE t DROP big",
+         ALTER TABLE t ALTER place TYPE bigint; UPDATE t SET place = place + 1;
+         ALTER TABLE t DROP big",
     ] {
         run(&subscriber, "ALTER TABLE t ADD IF NOT EXISTS big text").await;
         run(&source, change).await;

@@ -311,9 +311,11 @@ async fn a_subscription_follows_tables_and_not_their_names() {
     let tables = "CREATE ROLE app; CREATE SCHEMA types; CREATE TYPE types.mood AS ENUM ('ok');
         CREATE SCHEMA rules AUTHORIZATION app;
         CREATE FUNCTION rules.least_id() RETURNS int RETURN 0;
-        CREATE FUNCTION fits(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN $1 > least_id(); END';
+        CREATE FUNCTION fits(int) RETURNS bool LANGUAGE plpgsql
+            AS 'BEGIN RETURN $1 > least_id(); END';
         SET search_path = public, rules;
-        CREATE TABLE a (id int PRIMARY KEY CHECK (fits(id)), m types.mood); ALTER TABLE a OWNER TO app;
+        CREATE TABLE a (id int PRIMARY KEY CHECK (fits(id)), m types.mood);
+        ALTER TABLE a OWNER TO app;
         CREATE TABLE b (LIKE a INCLUDING ALL)";
     run(&source, tables).await;
     run(&here, tables).await;
@@ -335,4 +337,21 @@ async fn a_subscription_follows_tables_and_not_their_names() {
     run(&here, "ALTER SUBSCRIPTION s REFRESH PUBLICATION").await;
     wait_until_equal((&source, "TABLE a"), (&here, "a")).await;
     assert_eq!(text(&here, followed).await, "a");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_truncation_leaves_no_local_row_without_its_parent() {
+    let _permit = permit::busy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let [source, here] = subscribed(&postgres, &demo).await;
+    run(&source, "INSERT INTO t VALUES (100, 'parent')").await;
+    wait_until_equal((&source, "TABLE t"), (&here, "t")).await;
+    run(&here, "CREATE TABLE notes (id int REFERENCES t); INSERT INTO notes VALUES (100), (NULL)")
+        .await;
+    run(&source, "TRUNCATE t").await;
+    wait_for_error(&here, "referenced in a foreign key").await;
+    assert_eq!(text(&here, "SELECT v FROM t WHERE id = 100").await, "parent");
+    run(&here, "DELETE FROM notes WHERE id = 100").await;
+    wait_until_equal((&source, "TABLE t"), (&here, "t")).await;
 }

@@ -13,7 +13,8 @@ use crate::migrate::servers::Session;
 const UNQUALIFIED: &str = r#"
     bodies AS (
         SELECT p.oid, n.nspname, p.proname,
-            lower(regexp_replace(prosrc, $$--[^\n]*|/\*(?:[^*]|\*[^/])*\*/|'[^']*'|"$$, '', 'g')) AS body
+            lower(regexp_replace(prosrc, $$--[^\n]*|/\*(?:[^*]|\*[^/])*\*/|'[^']*'|"$$, '', 'g'))
+                AS body
         FROM pg_proc AS p JOIN pg_namespace AS n ON n.oid = pronamespace
         JOIN pg_language AS l ON l.oid = prolang AND lanname IN ('sql', 'plpgsql')
         WHERE p.oid >= 16384 AND coalesce(proconfig::text, '') !~ 'search_path='
@@ -31,7 +32,8 @@ const UNQUALIFIED: &str = r#"
         UNION SELECT '::\s*(\w+)\M(?!\.)', typname, typnamespace FROM pg_type
     ), needy AS (
         SELECT pattern, name FROM names GROUP BY 1, 2
-        HAVING bool_and(home NOT IN ('pg_catalog'::regnamespace, 'information_schema'::regnamespace))
+        HAVING bool_and(
+            home NOT IN ('pg_catalog'::regnamespace, 'information_schema'::regnamespace))
     ), used AS (
         SELECT oid, body, pattern, (regexp_matches(body, pattern, 'g'))[1] AS word
         FROM bodies JOIN reached ON routine = oid, (SELECT DISTINCT pattern FROM needy) AS patterns

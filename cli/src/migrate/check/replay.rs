@@ -7,7 +7,7 @@ use quorate_client::queries::identifier;
 use super::{Effect, Report, values};
 use crate::args::DemoArgs;
 use crate::demo::Cluster;
-use crate::migrate::args::SourceArgs;
+use crate::migrate::args::{SourceArgs, matches};
 use crate::migrate::definitions::{self, Definitions};
 use crate::migrate::dump::{Dumper, Section, Step};
 use crate::migrate::error::{MigrateError, Outcome, explained};
@@ -157,7 +157,8 @@ async fn create_schema(
         .extend(create(of(Section::Indexes..=Section::Indexes), skipped, scratch, report).await?);
     // A few rows of each table would violate the foreign keys.
     for table in &filled {
-        scratch.writer_of(table).await?.run(&format!("TRUNCATE {}", table.sql)).await?;
+        let empty = format!("ALTER TABLE {0} DISABLE TRIGGER USER; TRUNCATE {0}", table.sql);
+        scratch.writer_of(table).await?.run(&empty).await?;
     }
     let last = of(Section::References..=Section::References);
     created.extend(create(last, skipped, scratch, report).await?);
@@ -291,10 +292,11 @@ pub(super) async fn examine(
 /// The definitions that the source's schema has in Quorate.
 ///
 /// # Errors
-/// Also if Quorate refuses an object that is not left out.
+/// Also if Quorate refuses an object that is neither left out nor accepted.
 pub async fn definitions_in_quorate(
     source: &mut Session,
     options: &SourceArgs,
+    accepted: &[String],
 ) -> Outcome<Definitions> {
     let cluster = scratch_cluster().await?;
     let mut report = Report::default();
@@ -308,6 +310,10 @@ pub async fn definitions_in_quorate(
     let is_of_roles =
         |object: &str| ["ROLE ", "MEMBERSHIP "].iter().any(|kind| object.starts_with(kind));
     report.findings.retain(|found| found.effect == Effect::Blocks && !is_of_roles(&found.object));
+    report.findings.retain(|found| !matches(accepted, &found.object));
+    for found in &mut report.findings {
+        found.remedy.push_str(" If Quorate has an equal one, name it with --accept.");
+    }
     report.dependents.clear();
     report.enforce(options).and(result)
 }

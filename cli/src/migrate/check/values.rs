@@ -71,8 +71,10 @@ async fn try_extremes(
     let key = Some(table.names(|column| column.is_key)).filter(|names| !names.is_empty());
     let key = key.unwrap_or_else(|| String::from("ctid"));
     let query = format!(
-        "SELECT {}::text, count(*), array_to_string((array_agg(ROW({key})::text))[1:{NAMED_ROWS}], ', ')
-         FROM ONLY {} WHERE {} GROUP BY 1 ORDER BY length({0}::text) DESC, 1 DESC LIMIT {VALUES_MAX}",
+        "SELECT {}::text, count(*),
+             array_to_string((array_agg(ROW({key})::text))[1:{NAMED_ROWS}], ', ')
+         FROM ONLY {} WHERE {} GROUP BY 1
+         ORDER BY length({0}::text) DESC, 1 DESC LIMIT {VALUES_MAX}",
         identifier(column.name),
         table.sql,
         column.is_extreme()

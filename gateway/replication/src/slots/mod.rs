@@ -23,9 +23,9 @@ pub use stored::{Consumer, Progress};
 pub(crate) use stored::{Slot, lost};
 
 use crate::command::NewSlot;
+use crate::database::catalog_of;
 use crate::plugins;
 use crate::position::{Group, Lsn};
-use crate::stream::catalog_of;
 
 /// The time between two reads of all slots, while there are some and while there are none.
 const WATCH_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];

@@ -19,8 +19,8 @@ use decoder::{Before, Decoder};
 use quorate_kvclient::errors::too_old;
 use quorate_kvclient::polls::{Poller, Wanted};
 use quorate_kvclient::{Txn, runtime};
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::stream_records::StreamRecord;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::types::style;
 use quorate_proto::Timestamp;
@@ -30,6 +30,7 @@ use tokio::sync::mpsc;
 use transaction::{Described, Entry, Phase, Transaction};
 use window::{Version, Window};
 
+use crate::database::catalog_of;
 use crate::plugins::{LogicalMessage, Plugin};
 use crate::position::{Group, Lsn};
 use crate::slots::{Slots, lost};
@@ -76,20 +77,6 @@ pub struct Batch {
     pub messages: Vec<Message>,
     /// A consumer that has this batch and all earlier ones has every transaction before here.
     pub complete: Lsn,
-}
-
-/// The catalog of a database, given its id.
-pub(crate) fn catalog_of(
-    whole: &Arc<CatalogSnapshot>,
-    database: ObjectId,
-) -> SqlResult<Arc<CatalogSnapshot>> {
-    if database == ObjectId(0) {
-        return Ok(whole.of(&None));
-    }
-    match whole.schema_by_id(database).and_then(|public| public.name.database.as_deref()) {
-        Some(name) => Ok(whole.of(&Some(Arc::from(name)))),
-        None => Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, "the slot's database is gone")),
-    }
 }
 
 /// Gathers messages into batches. It stops when its receiver is gone.

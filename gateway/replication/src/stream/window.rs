@@ -19,8 +19,8 @@ use quorate_proto::{Timestamp, pb};
 use quorate_spill::{Sorted, Sorter};
 use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
 
-use super::catalog_of;
 use super::relation::{Publishing, other_keys};
+use crate::database::catalog_of;
 use crate::plugins::Selection;
 use crate::position::Group;
 

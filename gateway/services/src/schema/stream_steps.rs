@@ -53,7 +53,7 @@ struct Block<'a> {
 struct Written {
     /// With the intervals of their writes.
     intervals: BTreeSet<(usize, ObjectId)>,
-    /// Those whose rows have records.
+    /// The tables whose rows have records.
     recorded: BTreeSet<ObjectId>,
 }
 

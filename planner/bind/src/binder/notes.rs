@@ -229,7 +229,7 @@ impl Binder<'_> {
                     && let Some(id) = self.context.catalog.id_of_type(&full) =>
             {
                 self.note(|notes| _ = notes.user_types.insert(at_name(name), id));
-                // A subscription casts to the types of its table's columns, which the write did not name.
+                // A subscription casts to its columns' types, which the write did not name.
                 let is_named = self.notes.is_none() && !self.purpose.replicates;
                 if is_named && self.context.catalog.type_by_id(id).is_some() {
                     self.require_name(id.oid());

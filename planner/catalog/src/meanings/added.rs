@@ -96,6 +96,7 @@ const NAMES: &[(Feature, &str)] = &[
          pg_stat_get_tuples_updated pg_stat_get_vacuum_count pg_uuid_of_time uuid_generate_v1 \
          uuid_generate_v1mc",
     ),
+    (Feature::OrderedChanges, "like_escape"),
 ];
 
 /// The feature that came with a built-in name; `None` for an older name, or one that is not built

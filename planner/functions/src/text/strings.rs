@@ -105,7 +105,7 @@ fn define_conversions(all: &mut Registry) {
     });
     all.add("quote_ident(text) text", |_, v| Ok(of_string(quote_ident(string(&v[0])?))));
     all.add(["overlay(text, text, int4) text", "overlay(text, text, int4, int4) text"], overlay);
-    all.add("pg_like_escape(text, text) text", like_escape);
+    all.add(["like_escape(text, text) text", "pg_like_escape(text, text) text"], like_escape);
     all.add("pg_similar(text, text) text", similar);
     all.add("pg_replacement(text) text", replacement);
     all.add("encode(bytea, text) text", encode);

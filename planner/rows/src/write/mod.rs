@@ -23,6 +23,7 @@ mod foreign;
 mod guards;
 mod key_set;
 mod overflow;
+mod published;
 pub mod queue;
 mod routing;
 pub mod row_ids;
@@ -42,6 +43,7 @@ use entries::{Entries, Writes};
 pub use events::Events;
 use events::References;
 use key_set::Keys;
+use published::{Recorded, Streamed};
 use quorate_bind::tree::{Action, Effect, Modify};
 use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
 use quorate_catalog::listed::publications::Operation;
@@ -50,7 +52,6 @@ use quorate_catalog::row::describe::describe_written;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use streamed::Streamed;
 pub(crate) use writer::Writer;
 
 use crate::Run;
@@ -152,7 +153,7 @@ pub(crate) struct Pending {
     spilled: quorate_spill::Spill,
     /// The memory that the transaction knows of.
     charged: usize,
-    recorded: streamed::Recorded,
+    recorded: Recorded,
 }
 
 fn duplicate(catalog: &CatalogSnapshot, key: &[u8], writes: &Writes) -> SqlError {

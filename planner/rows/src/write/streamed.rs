@@ -4,118 +4,18 @@
 //! change of one, a key that is deleted and inserted again, and a row that is inserted and deleted
 //! again each get a record, which has the order of the statements.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use bytes::Bytes;
 use quorate_catalog::features::Feature;
-use quorate_catalog::listed::publications::{Operation, partly_published};
+use quorate_catalog::listed::publications::partly_published;
 use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::stream_records::{Order, RowRecord, Step, StreamRecord, id_in, records_of};
-use quorate_catalog::{CatalogSnapshot, IndexId, ObjectId, TableDef};
 use quorate_types::error::{SqlError, SqlResult};
 
 use super::entries::{Entries, Entry};
-use super::exclusion::{column_keys, entries_conflict};
+use super::published::{Dependence, unordered};
 use super::row_ids::{micros_after, row_id};
 use super::{Pending, Target};
 use crate::Run;
-
-/// The most rows of one group of an exclusion constraint that a statement may move. Each is
-/// compared with the earlier ones.
-const MOVES_IN_GROUP_MAX: usize = 2_000;
-/// The same for all groups, whose entries stay in memory.
-const MOVES_MAX: usize = 200_000;
-
-/// How a table is published.
-#[derive(Debug)]
-pub(super) struct Streamed {
-    /// A publication lacks some kinds of changes or some rows, so the net effect of two changes of
-    /// a row is not what its consumer would get. Each change after the first has a record.
-    is_selective: bool,
-    /// Before format 39: a row must keep its key, which would be sent as a delete and an insert.
-    keeps_keys: bool,
-    /// Before format 39: a deleted key must stay free, because an update would be sent.
-    keeps_deletions: bool,
-}
-
-impl Streamed {
-    /// `None` if no publication has the table.
-    pub fn of(catalog: &CatalogSnapshot, table: &Arc<TableDef>) -> Option<Self> {
-        catalog.publications_of(table).next()?;
-        let keeps_keys = catalog.publishes_without(table, &Operation::OF_ROWS);
-        let is_filtered = catalog.publications_of(table).any(|(_, of)| of.filter.is_some());
-        Some(Self {
-            is_selective: keeps_keys || is_filtered,
-            keeps_keys,
-            keeps_deletions: catalog
-                .publishes_without(table, &[Operation::Insert, Operation::Update]),
-        })
-    }
-}
-
-/// What a statement has recorded.
-#[derive(Debug, Default)]
-pub(super) struct Recorded {
-    /// The id of the first record.
-    first: Option<u128>,
-    /// The entries of exclusion constraints that rows have left and taken, by their groups.
-    moves: BTreeMap<(ObjectId, IndexId, Vec<u8>), [Vec<Bytes>; 2]>,
-    move_count: usize,
-}
-
-/// How an update depends on the earlier rows of its statement. A statement checks its constraints
-/// at its end, and a subscriber after each row.
-#[derive(Debug, Default)]
-struct Dependence {
-    /// One of them has taken a value that this row gives up.
-    is_overtaken: bool,
-    /// This row takes a value that one of them has given up.
-    follows: bool,
-}
-
-fn unordered(what: &str, table: &TableDef) -> SqlError {
-    let name = table.name.local();
-    SqlError::unsupported(format_args!("an update that {what} of the published table \"{name}\""))
-        .with_detail("A subscriber applies one row after the other, and checks each.")
-        .with_hint("Use several statements, or make the constraint deferrable.")
-}
-
-impl Recorded {
-    /// Notes that a row leaves one entry of an exclusion constraint, and takes another.
-    fn note_move(
-        &mut self,
-        table: &TableDef,
-        entries: [&Entry; 2],
-        found: &mut Dependence,
-    ) -> SqlResult<()> {
-        let index = table.indexes.iter().find(|index| index.id == entries[0].index);
-        let Some((index, exclusion)) = index.and_then(|of| Some((of, of.exclusion.as_ref()?)))
-        else {
-            return Ok(());
-        };
-        let mut noted = Vec::new();
-        for (side, entry) in entries.into_iter().enumerate() {
-            let Some((key, _)) = &entry.pair else { continue };
-            let equal = column_keys(table, index, key)?[..exclusion.equal()].concat();
-            let group = (table.id, index.id, equal);
-            let others = self.moves.get(&group).map_or(&[][..], |both| &both[1 - side]);
-            if others.len() >= MOVES_IN_GROUP_MAX || self.move_count >= MOVES_MAX {
-                return Err(unordered("moves so many rows under an exclusion constraint", table));
-            }
-            for other in others {
-                let conflicts = entries_conflict(table, (index, exclusion), [key, other])?;
-                *[&mut found.is_overtaken, &mut found.follows][side] |= conflicts;
-            }
-            noted.push((group, side, Bytes::copy_from_slice(key)));
-        }
-        for (group, side, key) in noted {
-            self.moves.entry(group).or_default()[side].push(key);
-        }
-        self.move_count += 1;
-        Ok(())
-    }
-}
 
 fn has_records(run: &Run) -> bool {
     run.session.is_known_to_have(Feature::OrderedChanges)
@@ -253,12 +153,18 @@ impl Pending {
             follows: taken.try_fold(false, |any, key| self.deletes(key).map(|is| any || is))?,
         };
         for (old, new) in moves.filter(|_| !self.is_eager) {
-            self.recorded.note_move(&target.def, [old, new], &mut found)?;
+            let keys = [old, new].map(|entry| entry.pair.as_ref().map(|(key, _)| &key[..]));
+            self.recorded.note_move((&target.def, old.index), keys, &mut found)?;
         }
         let order: fn(u128) -> Order = match found {
             Dependence { is_overtaken: false, .. } => |_| Order::InTurn,
             Dependence { follows: false, .. } => Order::Early,
-            _ => return Err(unordered("exchanges unique values between rows", &target.def)),
+            _ => {
+                return Err(unordered(
+                    "passes unique values back and forth between rows",
+                    &target.def,
+                ));
+            }
         };
         self.record_row((Some(key), Some(new)), order, run)
     }
