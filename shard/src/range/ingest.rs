@@ -11,8 +11,27 @@ use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
 use super::replica::{Replica, format_of};
-use crate::engine::{Batch, Cf, EngineError};
+use crate::engine::{Batch, Cf, Engine, EngineError};
 use crate::mvcc::encode_version;
+
+/// Whether the engine has exactly these current rows between the first and the last of them. The
+/// first row alone proves nothing, because a replayed entry may have cleared the others.
+fn has_rows(engine: &dyn Engine, rows: &Batch) -> Result<bool, EngineError> {
+    let Some((first, version)) = rows.puts().next() else { return Ok(true) };
+    let snapshot = engine.snapshot();
+    if snapshot.get(Cf::Latest, first)?.as_deref() != Some(version) {
+        return Ok(false);
+    }
+    let mut stored = snapshot.iter(Cf::Latest, first, &[]);
+    stored.seek_first();
+    for row in rows.puts() {
+        if stored.item() != Some(row) {
+            return stored.status().map(|()| false);
+        }
+        stored.next();
+    }
+    Ok(true)
+}
 
 impl Replica {
     pub(super) async fn ingest(
@@ -42,7 +61,7 @@ impl Replica {
     }
 
     /// Adds the rows to the engine at once, ahead of the batch with the applied index. After a
-    /// crash they may be there already, and are then replaced by the same rows. Returns their size.
+    /// crash they may be there already, and a second file would go to level 0. Returns their size.
     pub(super) fn apply_ingest(&self, command: &pb::IngestCommand) -> Result<u64, EngineError> {
         let commit_ts = Timestamp(command.commit_ts);
         let mut rows = Batch::with_capacity(command.rows.len() / 4 * 5);
@@ -54,6 +73,7 @@ impl Replica {
         self.note_write(commit_ts);
         let engine = &self.node.engine;
         match engine.is_worth_a_file(&rows) {
+            true if has_rows(&**engine, &rows)? => {}
             true => engine.ingest_sorted(Cf::Latest, &rows)?,
             false => engine.write(&rows)?,
         }

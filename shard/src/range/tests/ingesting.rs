@@ -4,6 +4,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_txn::sorted_rows;
 
 use super::*;
+use crate::engine::{Batch, Cf};
 
 fn ingestion(names: &[&str], begun_at: Timestamp) -> Ask {
     let mut rows = Vec::new();
@@ -87,4 +88,25 @@ async fn a_file_waits_for_a_lock_that_leaves_no_row() {
     let ingested = bench.carry_out(request).await;
     assert!(matches!(ingested, Answer::Ingest(_)), "{ingested:?}");
     assert!(matches!(in_flight.await.expect("no panic"), Answer::Commit(_)));
+}
+
+#[tokio::test]
+async fn a_replay_stores_a_file_again_only_if_some_of_its_rows_are_gone() {
+    let bench = Bench::new(None).await;
+    let engine = &bench.ranges.engine;
+    let mut rows = Vec::new();
+    for number in 100..400 {
+        sorted_rows::push(&mut rows, &key(&number.to_string()), &[7; 1_000]);
+    }
+    let file = pb::IngestCommand { rows: rows.into(), commit_ts: 9, ..Default::default() };
+    let writes_of_replay = || {
+        let before = engine.metrics().writes;
+        bench.replica.apply_ingest(&file).unwrap();
+        engine.metrics().writes - before
+    };
+    assert_eq!([writes_of_replay(), writes_of_replay()], [1, 0]);
+    let mut clearing = Batch::new();
+    clearing.delete(Cf::Latest, &key("399"));
+    engine.write(&clearing).unwrap();
+    assert_eq!([writes_of_replay(), writes_of_replay()], [1, 0]);
 }

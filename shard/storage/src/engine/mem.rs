@@ -178,7 +178,8 @@ impl Engine for MemEngine {
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
         let noticed = rows.ops().filter(|_| !Bug::CachedIngestionUnnoticed.is_injected());
         let _changing = self.columns.before_write(noticed);
-        let State { now, flushed, .. } = &mut *self.state.lock();
+        let State { now, flushed, writes, .. } = &mut *self.state.lock();
+        *writes += 1;
         for families in [now, flushed] {
             let rows = rows
                 .puts()

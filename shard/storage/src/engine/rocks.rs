@@ -92,6 +92,11 @@ const LARGE_VALUE_BYTES: usize = 1 << 20;
 /// the file's first block, which is too large for the cache. Such an index has no partitions.
 const LARGE_VALUE_LAYOUT: &str = "block_based_table_factory={\
     index_type=kBinarySearchWithFirstKey;partition_filters=false;block_size=1}";
+/// A compaction of current rows begins a new file where the first byte of the keys changes. A new
+/// table has the last keys of its tag, and its files could lie beside no file that reaches from
+/// older tables into the shard groups: they would all go to level 0. A longer prefix would give
+/// each commit token a file.
+const FILES_BY_TAG: &str = "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
 /// The folder in which a file is written before RocksDB takes it.
 const INGESTED_FOLDER: &str = "ingest";
 
@@ -170,17 +175,18 @@ impl RocksEngine {
         start_compaction_threads();
         let fresh = check_folder(dir)?;
         let safe_points = Arc::new(SafePoints::default());
-        let families: Vec<ColumnFamilyDescriptor> = Cf::ALL
-            .into_iter()
-            .map(|cf| {
-                let options = family_options(cf, &config, Some(&safe_points));
-                ColumnFamilyDescriptor::new(cf.name(), options)
-            })
-            .chain([ColumnFamilyDescriptor::new(
-                rocksdb::DEFAULT_COLUMN_FAMILY_NAME,
-                family_options(Cf::Local, &config, None),
-            )])
-            .collect();
+        let mut families = Vec::new();
+        for cf in Cf::ALL {
+            let mut options = family_options(cf, &config, Some(&safe_points));
+            if cf == Cf::Latest {
+                options = options.get_options_from_string(FILES_BY_TAG).map_err(storage)?;
+            }
+            families.push(ColumnFamilyDescriptor::new(cf.name(), options));
+        }
+        families.push(ColumnFamilyDescriptor::new(
+            rocksdb::DEFAULT_COLUMN_FAMILY_NAME,
+            family_options(Cf::Local, &config, None),
+        ));
         let db = DB::open_cf_descriptors(&db_options(&config), dir, families).map_err(storage)?;
         // A crash may have left a file there, which the Raft log can make again.
         let unfinished = dir.join(INGESTED_FOLDER);

@@ -410,3 +410,24 @@ fn a_scan_does_not_read_the_large_rows_beside_it() {
     assert_eq!(keys(b"a", b"z"), b"bd");
     assert_eq!(snapshot.get(Cf::Latest, b"d").expect("reads").as_deref(), Some(&large[..]));
 }
+
+#[test]
+fn the_files_of_a_new_table_go_to_the_last_level_beside_shard_groups() {
+    use quorate_txn::keys::{Bucket, index_prefix};
+    let folders = Folders::new();
+    let engine = open(&folders.next());
+    let row = |table, number| [&index_prefix(table, 1)[..], &[number]].concat();
+    let mut older = Batch::new();
+    older.put(Cf::Latest, &row(7, 0), b"plain");
+    older.put(Cf::Latest, &Bucket { group: 1, number: 0 }.key(&row(8, 0)), b"grouped");
+    engine.write(&older).expect("writes");
+    engine.compact(&KeySpan::default()).expect("compacts");
+    for number in 0..3 {
+        let mut file = Batch::new();
+        file.put(Cf::Latest, &row(9, number), b"loaded");
+        engine.ingest_sorted(Cf::Latest, &file).expect("ingests");
+    }
+    let mut files = engine.db.live_files().expect("they can be listed");
+    files.retain(|file| file.column_family_name == Cf::Latest.name());
+    assert_eq!(Vec::from_iter(files.iter().map(|file| file.level)), [6; 5]);
+}
