@@ -2,6 +2,7 @@
 
 mod asof;
 mod chains;
+mod cliffs;
 mod constants;
 mod databases;
 mod dialect;

@@ -23,6 +23,11 @@ fn source_of(plan: &Plan, col: Col) -> Option<&Arc<Scan>> {
         Node::Op(Op::Filter(_) | Op::Compute(_)) | Node::Hashed { .. } => {
             return source_of(&plan.inputs[0], col);
         }
+        Node::Batch(inner) => return source_of(inner, col),
+        Node::Op(Op::Aggregate { keys, sets: None, .. }) => {
+            let (_, key) = keys.iter().find(|(known, _)| *known == col)?;
+            return source_of(&plan.inputs[0], key.as_column()?);
+        }
         Node::Op(Op::Join(kind, _)) => *kind,
         Node::Lookup(lookup) => lookup.kind,
         _ => return None,

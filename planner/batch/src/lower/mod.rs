@@ -216,6 +216,9 @@ impl Lowerer<'_, '_> {
 
     #[recursive::recursive]
     fn plan(&mut self, plan: &Plan, limit: Option<usize>) -> SqlResult<Step> {
+        if let Node::Batch(inner) = &plan.node {
+            return self.plan(inner, limit);
+        }
         let is_taken = takes(plan, self.planned.placement);
         let counter = self.counters.len();
         let meter = is_taken.then(|| self.builder.meter(plan)).flatten();

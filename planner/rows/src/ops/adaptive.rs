@@ -8,7 +8,7 @@ use quorate_types::error::{SqlResult, SqlState};
 
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted};
 use crate::Frame;
-use crate::plan::{Plan, Planned};
+use crate::plan::{Node, Plan, Planned};
 
 /// Rows from which on a subtree is large.
 const LARGE: u64 = 8_000;
@@ -36,6 +36,32 @@ fn forget_counts(plan: &Plan) {
 }
 
 impl Adaptive {
+    /// The estimated rows that the engine would scan itself. Also notes if it would get others from
+    /// look-ups.
+    #[recursive::recursive]
+    fn scanned_rows(&self, plan: &Plan, has_lookups: &mut bool) -> f64 {
+        let Planned { engine, placement, .. } = &*self.planned;
+        let is_taken = || engine.as_ref().is_some_and(|engine| engine.takes(plan, *placement));
+        let inputs = match &plan.node {
+            Node::Batch(inner) => std::slice::from_ref(&**inner),
+            Node::Hashed { .. } => &plan.inputs[..],
+            _ if !is_taken() => {
+                plan.visit(&mut |node| *has_lookups |= matches!(node, Node::Lookup(_)));
+                return 0.0;
+            }
+            Node::Scan(_) if plan.is_known => return plan.cost.total,
+            Node::Scan(_) | Node::Lookup(_) => return f64::INFINITY,
+            _ => &plan.inputs[..],
+        };
+        inputs.iter().map(|input| self.scanned_rows(input, has_lookups)).sum()
+    }
+
+    /// Whether a new start would do little but repeat look-ups.
+    fn is_fed_by_lookups(&self) -> bool {
+        let mut has_lookups = false;
+        self.scanned_rows(&self.plan, &mut has_lookups) < LARGE as f64 && has_lookups
+    }
+
     fn switch(&mut self, frame: &mut Frame) -> SqlResult<()> {
         let Some(engine) = &self.planned.engine else { return Ok(()) };
         frame.is_spent = true;
@@ -66,9 +92,14 @@ impl Operator for Adaptive {
         let next = self.rows.next(frame, cx);
         let is_short_of_memory =
             matches!(&next, Poll::Ready(Err(error)) if error.sqlstate == SqlState::OUT_OF_MEMORY);
-        if !self.is_settled
-            && (is_short_of_memory || next.is_pending() && frame.rows_read - start >= LARGE)
-        {
+        let mut is_large =
+            !self.is_settled && next.is_pending() && frame.rows_read - start >= LARGE;
+        if is_large && self.is_fed_by_lookups() {
+            // The look-ups may yet give way to hashing.
+            self.start = Some(frame.rows_read);
+            is_large = false;
+        }
+        if is_large || is_short_of_memory && !self.is_settled {
             self.switch(frame)?;
             if self.batches.is_some() {
                 return self.next(frame, cx);

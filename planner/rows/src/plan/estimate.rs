@@ -180,6 +180,23 @@ impl<'a> Estimator<'a> {
         (1.0 - self.nulls(expr).unwrap_or(0.0)) / self.distinct(expr)
     }
 
+    /// The share of rows in which an expression has a value that the query names. A function maps
+    /// many values of its column to that one, unless statistics say otherwise.
+    fn named(&self, expr: &Expr) -> f64 {
+        let mut value = expr;
+        while let (Kind::Cast { .. } | Kind::Collate(_), [inner]) = (&value.kind, &value.args[..]) {
+            value = inner;
+        }
+        if value.as_column().is_some() || self.subject(expr).is_some() {
+            return self.equal(expr);
+        }
+        let columns = expr.columns();
+        let only = columns.first().filter(|_| columns.len() == 1);
+        let sampled = only.and_then(|col| self.columns.get(col)?.sampled.as_ref());
+        let repeats = sampled.and_then(|sampled| self.asker.repeats(sampled, expr));
+        self.equal(expr).max(repeats.unwrap_or(0.0)).max(FEW)
+    }
+
     /// The number of groups that some keys make of so many rows.
     pub fn groups<'e>(&self, keys: impl IntoIterator<Item = &'e Expr>, rows: f64) -> f64 {
         keys.into_iter().map(|key| self.distinct(key)).product::<f64>().min(rows).max(1.0)
@@ -276,9 +293,9 @@ impl<'a> Estimator<'a> {
         };
         match restriction {
             Restriction::Values(values) => skewed(&|| Test::Values(values.to_vec()))
-                .unwrap_or_else(|| self.equal(subject) * values.len() as f64),
+                .unwrap_or_else(|| self.named(subject) * values.len() as f64),
             Restriction::Elements(array) => skewed(&|| Test::Elements(array.clone()))
-                .unwrap_or_else(|| self.equal(subject) * self.length(array)),
+                .unwrap_or_else(|| self.named(subject) * self.length(array)),
             Restriction::Null => self.nulls(subject).unwrap_or(10.0 * FEW),
             Restriction::NotNull => 1.0 - self.nulls(subject).unwrap_or(10.0 * FEW),
             Restriction::Prefix(..) => {

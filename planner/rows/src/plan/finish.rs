@@ -39,7 +39,7 @@ impl Planning<'_> {
         values: Values<'_>,
     ) -> SqlResult<(Planned, Answers)> {
         let Bound { leases, body, ctes, writes, columns, params, calls, .. } = bound;
-        let (mut planner, mut queries) = (Planner::new(self, values), Vec::new());
+        let (mut planner, mut queries) = (Planner::new(self, values, columns), Vec::new());
         for query in ctes {
             let selection = query.map(|query| planner.selection(query)).transpose()?;
             planner.cte_rows.push(selection.as_ref().map(|selection| selection.plan.rows));
@@ -64,7 +64,7 @@ impl Planning<'_> {
             bases: planner.estimator.bases,
             usage: self.statistics.map(|statistics| statistics.usage().clone()).unwrap_or_default(),
             subplans: planner.subplans,
-            columns,
+            columns: planner.columns,
         };
         Ok((planned, answers))
     }
@@ -262,9 +262,12 @@ impl Planner<'_> {
             && !keeps_rows(plan)
             && is_shallow(plan, BATCH_DEPTH_MAX)
             && self.is_pure(plan);
-        plan.inputs
-            .iter_mut()
-            .for_each(|input| self.mark_batches(input, is_root || is_within && runs));
+        // Look-ups mostly stay in the row executor, so their left side must reach the engine alone.
+        let is_lookup = matches!(plan.node, Node::Lookup(_));
+        for (place, input) in plan.inputs.iter_mut().enumerate() {
+            let is_apart = is_lookup && place == 0 && input.is_long();
+            self.mark_batches(input, !is_apart && (is_root || is_within && runs));
+        }
         if is_root {
             let outer = Plan {
                 node: Node::Gate(Vec::new()),

@@ -5,7 +5,8 @@
 //!    `barriers` keeps them from the rows that a policy hides.
 //! 3. `physical` chooses operators by their `cost`, for the rows that `estimate` expects. `access`
 //!    picks the indexes of each table, and `joins` the order and method of joins. `reports`
-//!    plans costly joins again, for the batch engine. `nearest` finds the uses of vector indexes.
+//!    plans costly joins again, for the batch engine, and `grouped_joins` offers it correlated
+//!    aggregates. `nearest` finds the uses of vector indexes.
 //! 4. `finish` plans the subqueries, batches their reads, and marks the subtrees that may go to the
 //!    batch engine.
 //!
@@ -17,6 +18,7 @@ mod barriers;
 mod cost;
 mod estimate;
 mod finish;
+mod grouped_joins;
 mod join_graph;
 mod joins;
 pub mod nearest;

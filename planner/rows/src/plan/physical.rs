@@ -1,8 +1,8 @@
 //! The operator for each node of the bound tree.
 
 use quorate_bind::tree::{
-    AggregateCall, Col, Cols, Expr, Kind, Op, Rel, SetCall, SetOperator, SortKey, Subquery,
-    SubqueryKind, SystemRows, Table,
+    AggregateCall, Col, Cols, ColumnInfo, Expr, Kind, Op, Rel, SetCall, SetOperator, SortKey,
+    Subquery, SubqueryKind, SystemRows, Table,
 };
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Direction;
@@ -32,6 +32,8 @@ pub(super) struct Planner<'a> {
     pub planning: Planning<'a>,
     pub estimator: Estimator<'a>,
     pub subplans: Vec<Subplan>,
+    /// The columns of the statement, and those that planning adds.
+    pub columns: Vec<ColumnInfo>,
     /// The estimated rows of the `WITH` queries that have been planned.
     pub cte_rows: Vec<Option<f64>>,
     /// The scans whose first rows are read ahead.
@@ -130,10 +132,10 @@ fn order_below<'e>(want: &Want, value_of: impl Fn(Col) -> Option<&'e Expr> + Cop
 }
 
 impl<'a> Planner<'a> {
-    pub fn new(planning: Planning<'a>, values: Values<'a>) -> Self {
+    pub fn new(planning: Planning<'a>, values: Values<'a>, columns: Vec<ColumnInfo>) -> Self {
         let estimator = Estimator::new(planning.statistics.map(|statistics| &**statistics), values);
         let (subplans, cte_rows, read, aheads, is_probing, effort) = Default::default();
-        Self { planning, estimator, subplans, cte_rows, aheads, is_probing, read, effort }
+        Self { planning, estimator, subplans, columns, cte_rows, aheads, is_probing, read, effort }
     }
 
     /// Runs `plan` for a relation that runs so many times.
@@ -158,10 +160,15 @@ impl<'a> Planner<'a> {
     pub fn root(&mut self, mut rel: Rel, want: &Want, read: &Cols) -> Plan {
         specialize(&mut rel, &|condition| self.estimator.asker.truth(condition));
         let rel = push(rel, Vec::new());
-        self.estimator.learn(&rel);
         self.read.extend(read);
-        note_read(&rel, &mut self.read);
-        self.plan_or_report(rel, want)
+        self.learn(&rel);
+        self.with_grouped_joins(&rel, want).unwrap_or_else(|| self.plan_or_report(rel, want))
+    }
+
+    /// Notes the tables of a relation, and the columns that it reads.
+    pub fn learn(&mut self, rel: &Rel) {
+        self.estimator.learn(rel);
+        note_read(rel, &mut self.read);
     }
 
     #[recursive::recursive]

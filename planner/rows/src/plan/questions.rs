@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use quorate_bind::implication::is_implied;
-use quorate_bind::tree::{Cols, CompareOp, Expr, Kind};
+use quorate_bind::tree::{Col, Cols, CompareOp, Expr, Kind};
 use quorate_catalog::ColumnId;
 use quorate_catalog::kv::Span;
 use quorate_functions::arrays::elements;
@@ -20,7 +20,7 @@ use quorate_functions::text::prefixes::Syntax;
 use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::keyenc::{self, Datum};
-use quorate_types::order::Comparator;
+use quorate_types::order::{Comparator, append_key};
 
 use super::pushdown::{reads_any, rejects_nulls};
 use crate::Formula;
@@ -31,6 +31,8 @@ use crate::statistics::{ColumnStatistics, TableStatistics};
 const ESTIMATES_MAX: usize = 24;
 /// Numbers of rows up to this one all give the same plans.
 const ROWS_FEW: f64 = 16.0;
+/// The rows from which on a table is worth computing a function for the values of a histogram.
+const TRIED_ROWS_MIN: f64 = 10_000.0;
 
 /// The values of one execution, as far as they are known.
 #[derive(Clone, Copy, Default)]
@@ -157,7 +159,9 @@ impl Sampled {
             }
             Test::Prefix(syntax, pattern) => {
                 let start = syntax.prefix(values.of(pattern)?.bytes().ok()?);
-                spans::starting_with(&[], &start).ok().map(within)
+                let span = spans::starting_with(&[], &start).ok()?;
+                let least = self.column().starting(&span.start, &span.end);
+                Some(within(span).max(least))
             }
             Test::Terms(scheme, relation, value) => {
                 let query = scheme.query(*relation, &values.of(value)?, value.ty).ok()?;
@@ -331,6 +335,36 @@ impl<'a> Asker<'a> {
         let matters = column.table.rows > ROWS_FEW && exprs.iter().copied().any(is_variable);
         exprs.into_iter().all(is_fixed).then_some(())?;
         self.ask(Question::Share(column.clone(), test), matters)
+    }
+
+    /// The share of pairs of rows for which a function of their column has the same value, by the
+    /// bounds of its histogram. This estimate is not recorded.
+    pub fn repeats(&self, column: &Sampled, function: &Expr) -> Option<f64> {
+        (column.table.rows >= TRIED_ROWS_MIN).then_some(())?;
+        let with_column = |value: &dyn Fn(PgType) -> Expr| {
+            let mut applied = function.clone();
+            applied.replace(&mut |part| match part.kind {
+                Kind::Column(_) => Some(value(part.ty)),
+                _ => Some(Expr::constant(self.values.plain(part)?, part.ty)),
+            });
+            applied
+        };
+        let is_known = |expr: Expr| is_fixed(&expr) && !is_variable(&expr);
+        is_known(with_column(&Expr::null)).then_some(())?;
+        let mut formula = Formula::new(&with_column(&|ty| Expr::column(Col(0), ty)), 1).ok()?;
+        let mut results = Vec::new();
+        for bound in &column.column().histogram {
+            formula.set(0, &keyenc::decode(&bound.key, column.ty).ok()?.0);
+            let mut key = Vec::new();
+            let result = formula.value().ok()?;
+            append_key(result, function.ty, &mut key).ok()?;
+            results.push((!result.is_null()).then_some(key));
+        }
+        let pairs = |count: usize| count * count.saturating_sub(1);
+        results.sort_unstable();
+        let runs = results.chunk_by(|a, b| a.is_some() && a == b);
+        let equal: usize = runs.map(|run| pairs(run.len())).sum();
+        Some(equal as f64 / pairs(results.len()).max(1) as f64)
     }
 
     /// Whether `wanted` is true for every row for which all of `given` are.

@@ -29,13 +29,19 @@ pub fn expect_column_cache(bytes: usize) {
     COLUMN_CACHE_BYTES.store(bytes, Ordering::Relaxed);
 }
 
+impl Plan {
+    /// Whether the plan costs as much as a long scan.
+    pub(super) fn is_long(&self) -> bool {
+        self.cost.once + self.cost.total >= LONG_SCAN_ROWS
+    }
+}
+
 /// The bytes of columns that a plan's long scans need; `None` if the engine cannot run one of
 /// them, or one of the large hash joins.
 #[recursive::recursive]
 fn cached_bytes(plan: &Plan, engine: &dyn Engine) -> Option<f64> {
-    let is_large = |plan: &Plan| plan.cost.once + plan.cost.total >= LONG_SCAN_ROWS;
     let inputs = match (&plan.node, plan.inputs.as_slice()) {
-        (Node::Scan(scan), _) if scan.reads_rows() && is_large(plan) => {
+        (Node::Scan(scan), _) if scan.reads_rows() && plan.is_long() => {
             let bytes = (scan.table.columns.len() + 1) as f64 * CACHED_VALUE_BYTES;
             return engine.runs(plan).then_some(plan.cost.total * bytes);
         }

@@ -6,6 +6,9 @@ use quorate_catalog::{ColumnId, TableDef};
 use quorate_functions::terms::Query;
 use serde::{Deserialize, Serialize};
 
+/// The part of a bucket that a prefix is taken to match at least.
+const PREFIX_BUCKETS_MIN: f64 = 0.1;
+
 /// The share of rows that a span of terms is taken to have. A search for ranges reads up to 17.
 const BETWEEN_SHARE: f64 = 0.000_3;
 
@@ -129,6 +132,14 @@ impl ColumnStatistics {
         let is_open = self.histogram.last().is_some_and(|last| &last.key[..] < end);
         frequent
             + (part.max(if is_open { 0.001 } else { 0.0 }) * self.rest()).max(self.infrequent())
+    }
+
+    /// The least share of rows with the keys of a prefix. Texts crowd behind few prefixes, so a
+    /// place within a bucket says little. Each bound among the keys stands for a whole bucket.
+    pub fn starting(&self, start: &[u8], end: &[u8]) -> f64 {
+        let Some(buckets @ 1..) = self.histogram.len().checked_sub(1) else { return 0.0 };
+        let bounds = self.histogram.iter().filter(|value| (start..end).contains(&&value.key[..]));
+        (bounds.count() as f64).max(PREFIX_BUCKETS_MIN) / (buckets + 1) as f64 * self.rest()
     }
 
     /// The part of the histogram that lies below a key.
