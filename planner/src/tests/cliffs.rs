@@ -95,3 +95,102 @@ fn look_ups_are_not_repeated_in_the_batch_engine() {
     let query = "SELECT sum(amount) FROM part JOIN sale ON part = id WHERE kind = 7";
     assert_eq!((rows(&db, query).as_str(), rows_read(&db, query)), ("240", 12_240));
 }
+
+/// Ten partitions of 100 rows by some bounds, and the same rows in a plain table.
+fn partitioned(by: &str, bound: impl Fn(i32) -> String) -> MemDb {
+    let db = database(&format!(
+        "CREATE TABLE t (at int, v int) PARTITION BY {by} (at); CREATE INDEX ON t (at);
+         CREATE TABLE plain (at int, v int);
+         INSERT INTO plain SELECT g, g % 7 FROM generate_series(0, 999) g"
+    ));
+    for number in [3, 0, 9, 1, 7, 2, 8, 4, 6, 5] {
+        rows(&db, &format!("CREATE TABLE t{number} PARTITION OF t {}", bound(number)));
+    }
+    rows(&db, "INSERT INTO t TABLE plain");
+    rows(&db, "ANALYZE");
+    db
+}
+
+fn assert_same_orders(db: &MemDb) {
+    for order in ["at, v", "at DESC, v", "at NULLS FIRST, v DESC", "at DESC NULLS LAST, v", "v, at"]
+    {
+        for (filter, limit) in [("true", 5), ("true", 350), ("v = 3", 2000), ("at < 450", 70)] {
+            let of = |table: &str| {
+                let first = format!("SELECT * FROM {table} WHERE {filter} ORDER BY {order}");
+                rows(db, &format!("{first} LIMIT {limit}"))
+            };
+            assert_eq!(of("t"), of("plain"), "{order}, {filter}, {limit}");
+        }
+    }
+}
+
+#[test]
+fn ordered_partitions_are_read_one_after_the_other() {
+    let range = |n: i32| format!("FOR VALUES FROM ({}) TO ({})", n * 100, n * 100 + 100);
+    let db = partitioned("RANGE", range);
+    assert_eq!(rows_read(&db, "SELECT at FROM t ORDER BY at DESC LIMIT 50"), 50);
+    assert_eq!(rows_read(&db, "SELECT at FROM t WHERE at >= 390 ORDER BY at LIMIT 20"), 30);
+    assert_eq!(rows_read(&db, "SELECT min(at), max(at) FROM t"), 2);
+    assert_same_orders(&db);
+    // A default partition has rows before, between and after the others.
+    for sql in [
+        "ALTER TABLE t DETACH PARTITION t4",
+        "CREATE TABLE rest PARTITION OF t DEFAULT",
+        "CREATE TABLE last PARTITION OF t FOR VALUES FROM (2000) TO (MAXVALUE)
+         PARTITION BY HASH (v)",
+        "CREATE TABLE even PARTITION OF last FOR VALUES WITH (MODULUS 2, REMAINDER 0)",
+        "CREATE TABLE odd PARTITION OF last FOR VALUES WITH (MODULUS 2, REMAINDER 1)",
+        "INSERT INTO t TABLE t4",
+        "INSERT INTO t VALUES (-5, 3), (NULL, 3), (1500, 3), (2001, 1), (2002, 2), (2003, 3)",
+        "INSERT INTO plain SELECT * FROM t WHERE (at BETWEEN 0 AND 999) IS NOT TRUE",
+    ] {
+        rows(&db, sql);
+    }
+    assert_same_orders(&db);
+}
+
+#[test]
+fn other_partitions_are_merged_lazily() {
+    let db = partitioned("HASH", |n| format!("FOR VALUES WITH (MODULUS 10, REMAINDER {n})"));
+    assert_eq!(rows_read(&db, "SELECT at FROM t ORDER BY at DESC LIMIT 100"), 240);
+    assert_same_orders(&db);
+    // Lists overlap in pairs, and one has NULL.
+    let list = |n: i32| {
+        let values = (0..100).map(|place| (n / 2 * 200 + place * 2 + n % 2).to_string());
+        let null = if n == 5 { "NULL, " } else { "" };
+        format!("FOR VALUES IN ({null}{})", Vec::from_iter(values).join(", "))
+    };
+    let db = partitioned("LIST", list);
+    rows(&db, "INSERT INTO t VALUES (NULL, 3)");
+    rows(&db, "INSERT INTO plain VALUES (NULL, 3)");
+    assert_same_orders(&db);
+}
+
+#[test]
+fn a_left_join_becomes_an_anti_join_or_an_inner_one() {
+    let db = database(
+        "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY);
+         CREATE TABLE b (id int PRIMARY KEY, a int, note int); CREATE INDEX ON b (a);
+         INSERT INTO a SELECT generate_series(1, 21); INSERT INTO c VALUES (1), (2);
+         INSERT INTO b SELECT g, 2 + g % 20, nullif(g % 20, 1) FROM generate_series(1, 2000) g;
+         ANALYZE",
+    );
+    let join = "a LEFT JOIN b ON b.a = a.id";
+    let unmatched = format!("SELECT a.id FROM {join} WHERE a.id < 5 AND b.id IS NULL");
+    assert_eq!((rows(&db, &unmatched).as_str(), rows_read(&db, &unmatched)), ("1", 7));
+    for (query, expected, is_anti) in [
+        (format!("a.id FROM {join} JOIN c ON c.id = a.id WHERE b.a IS NULL"), "1", true),
+        (format!("a.id FROM c, {join} WHERE b.a IS NULL AND c.id = 2"), "1", true),
+        (format!("count(*) FROM {join} WHERE b.note IS NULL"), "101", false),
+        (format!("a.id, b.note FROM {join} WHERE b.id IS NULL"), "1,NULL", false),
+        (format!("a.id FROM {join} WHERE b.id IS NULL AND b.note > 0"), "", false),
+        (format!("count(*) FROM {join} LEFT JOIN c ON c.id <> b.a WHERE b.id IS NULL"), "1", false),
+        (format!("count(*) FROM {join} FULL JOIN c ON c.id = a.id WHERE b.id IS NULL"), "1", false),
+    ] {
+        let query = format!("SELECT {query}");
+        assert_eq!(rows(&db, &query), expected, "{query}");
+        assert_eq!(plan(&db, &query).contains("Anti"), is_anti, "{query}");
+    }
+    let matched = format!("SELECT a.id FROM {join} JOIN c ON c.id = b.id ORDER BY 1");
+    assert_eq!((rows(&db, &matched).as_str(), rows_read(&db, &matched)), ("3 4", 6));
+}

@@ -301,7 +301,7 @@ impl Printer<'_> {
             Node::Hashed { keys, .. } => {
                 return Item::new("Materialize").with("Hash Cond", self.equalities(keys));
             }
-            Node::Merge(_, order) => {
+            Node::Merge(_, order, _) => {
                 return listed(Item::new("Merge Append"), "Sort Key", self.names.order(order));
             }
             _ => return Item::new("Result"),

@@ -222,7 +222,7 @@ impl<'a> Builder<'a> {
             Node::Scan(scan) => return Ok(Box::new(scan::Scan::new(self, scan, plan)?)),
             Node::SystemSearch(op, key, value) => return self.system(op, Some((*key, value))),
             Node::Groups(keys) => return self.groups(plan, keys),
-            Node::Merge(union, order) => return self.merge(plan, union, order),
+            Node::Merge(union, order, stages) => return self.merge(plan, union, order, stages),
             Node::ReadAhead(scans) => return self.read_ahead(plan, scans),
             Node::Gate(conditions) => return self.gate(plan, conditions),
             Node::Hashed { .. } => return Ok(Box::new(join::Hashed::new(self, plan)?)),

@@ -10,8 +10,11 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::order::{Direction, append_sort_key};
 
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted, row, slots};
-use crate::plan::Plan;
+use crate::plan::{Node, Plan};
 use crate::{Frame, RowBuffer, Slot};
+
+/// The rows that a branch of a merge is asked for beyond twice its even share.
+const SPARE_ROWS: u64 = 4;
 
 /// Returns the rows of one group, and after [`Reset::NextGroup`] those of the next one.
 struct Groups {
@@ -65,22 +68,51 @@ struct Branch {
     keys: Vec<(Slot, PgType, Direction)>,
     /// The branch's next row.
     head: RowBuffer,
+    /// Whether it belongs to a stage. The others are read beside all stages.
+    is_staged: bool,
+    /// The branches among which the wanted rows are divided; 1 if it must know their full number.
+    sharers: u64,
 }
 
 struct Merge {
     branches: Vec<Branch>,
     columns: Vec<Slot>,
+    /// The branches of each stage, the first one last.
+    stages: Vec<Vec<usize>>,
+    /// The stages that have begun, and the branches of the last one that have not ended.
+    begun: usize,
+    running: usize,
     /// The keys of the branches' next rows.
     heads: BinaryHeap<Reverse<(Vec<u8>, usize)>>,
     /// The branches whose next rows are missing, the first one last.
     missing: Vec<usize>,
 }
 
+impl Merge {
+    fn rewind(&mut self) {
+        self.heads.clear();
+        self.missing.clear();
+        let places = (0..self.branches.len()).rev();
+        self.missing.extend(places.filter(|place| !self.branches[*place].is_staged));
+        self.begun = 0;
+        self.begin_stage();
+    }
+
+    fn begin_stage(&mut self) {
+        let Some(stage) = self.stages.get(self.begun) else { return };
+        self.missing.extend(stage);
+        self.running = stage.len();
+        self.begun += 1;
+    }
+}
+
 impl Operator for Merge {
     fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
         while let Some(place) = self.missing.last().copied() {
-            let Branch { rows, keys, head } = &mut self.branches[place];
-            if ready!(rows.next(frame, cx))? {
+            let Branch { rows, keys, head, is_staged, .. } = &mut self.branches[place];
+            let has_row = ready!(rows.next(frame, cx))?;
+            self.missing.pop();
+            if has_row {
                 let mut key = Vec::new();
                 keys.iter().try_for_each(|(slot, ty, direction)| {
                     append_sort_key(&frame[*slot], *ty, *direction, &mut key)
@@ -88,8 +120,12 @@ impl Operator for Merge {
                 head.clear();
                 head.save(frame, &self.columns)?;
                 self.heads.push(Reverse((key, place)));
+            } else if *is_staged {
+                self.running -= 1;
+                if self.running == 0 {
+                    self.begin_stage();
+                }
             }
-            self.missing.pop();
         }
         let Some(Reverse((_, place))) = self.heads.pop() else { return row(false) };
         self.branches[place].head.load(0, frame, &self.columns);
@@ -98,8 +134,7 @@ impl Operator for Merge {
     }
 
     fn reset(&mut self, how: Reset) {
-        self.heads.clear();
-        self.missing = (0..self.branches.len()).rev().collect();
+        self.rewind();
         for Branch { rows, head, .. } in &mut self.branches {
             head.clear();
             rows.reset(how);
@@ -107,8 +142,18 @@ impl Operator for Merge {
     }
 
     fn expect(&mut self, wanted: Wanted) {
-        self.branches.iter_mut().for_each(|branch| branch.rows.expect(wanted));
+        for Branch { rows, sharers, .. } in &mut self.branches {
+            let share = (wanted.rows / *sharers).saturating_mul(2).saturating_add(SPARE_ROWS);
+            rows.expect(if share < wanted.rows { wanted.resized(share) } else { wanted });
+        }
     }
+}
+
+/// Whether a plan only scans, and so can read on at little cost.
+fn reads_on(plan: &Plan) -> bool {
+    let mut is_scan = true;
+    plan.visit(&mut |node| is_scan &= matches!(node, Node::Scan(_) | Node::Op(Op::Compute(_))));
+    is_scan
 }
 
 impl Builder<'_> {
@@ -119,18 +164,40 @@ impl Builder<'_> {
         Ok(Box::new(Groups { input, keys, columns, group, key, held, is_input_done }))
     }
 
-    pub(super) fn merge(&mut self, plan: &Plan, union: &Op, order: &[SortKey]) -> SqlResult<Boxed> {
+    pub(super) fn merge(
+        &mut self,
+        plan: &Plan,
+        union: &Op,
+        order: &[SortKey],
+        stage_of: &[Option<usize>],
+    ) -> SqlResult<Boxed> {
         let Op::SetOperation(_, columns, lists) = union else {
             return Err(SqlError::internal("a union is expected"));
         };
+        let mut stages =
+            vec![Vec::new(); stage_of.iter().flatten().max().map_or(0, |last| last + 1)];
+        for (place, stage) in stage_of.iter().enumerate().rev() {
+            stage.iter().for_each(|stage| stages[*stage].push(place));
+        }
+        let unstaged = stage_of.iter().filter(|stage| stage.is_none()).count();
         let mut branches = Vec::new();
-        for rows in self.branches_of(plan, columns, lists)? {
+        for (place, rows) in self.branches_of(plan, columns, lists)?.into_iter().enumerate() {
             let (rows, values) = self.computed(rows, order.iter().map(|key| &key.expr))?;
             let keys =
                 values.into_iter().zip(order).map(|(slot, key)| (slot, key.expr.ty, key.direction));
-            branches.push(Branch { rows, keys: keys.collect(), head: RowBuffer::default() });
+            let beside = stage_of[place].map_or(unstaged, |stage| stages[stage].len());
+            branches.push(Branch {
+                rows,
+                keys: keys.collect(),
+                head: RowBuffer::default(),
+                is_staged: stage_of[place].is_some(),
+                sharers: if reads_on(&plan.inputs[place]) { beside as u64 } else { 1 },
+            });
         }
-        let missing = (0..branches.len()).rev().collect();
-        Ok(Box::new(Merge { branches, columns: slots(columns), heads: BinaryHeap::new(), missing }))
+        let (begun, running, heads, missing) = Default::default();
+        let columns = slots(columns);
+        let mut merge = Merge { branches, columns, stages, begun, running, heads, missing };
+        merge.rewind();
+        Ok(Box::new(merge))
     }
 }

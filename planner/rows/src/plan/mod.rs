@@ -2,7 +2,8 @@
 //!
 //! 1. `simplify` folds constants, and `prune` removes the columns and joins that nothing reads.
 //! 2. `pushdown` moves conditions towards the tables, and turns `EXISTS` and `IN` into joins.
-//!    `barriers` keeps them from the rows that a policy hides.
+//!    `barriers` keeps them from the rows that a policy hides. `outer_joins` makes anti joins and
+//!    inner ones of left joins.
 //! 3. `physical` chooses operators by their `cost`, for the rows that `estimate` expects. `access`
 //!    picks the indexes of each table, and `joins` the order and method of joins. `reports`
 //!    plans costly joins again, for the batch engine, and `grouped_joins` offers it correlated
@@ -21,8 +22,10 @@ mod finish;
 mod grouped_joins;
 mod join_graph;
 mod joins;
+mod merges;
 pub mod nearest;
 mod ordering;
+mod outer_joins;
 mod outline;
 mod partitions;
 mod paths;

@@ -121,7 +121,10 @@ impl Plan {
 }
 
 /// The leading keys of an order, over the expressions that some columns stand for.
-fn order_below<'e>(want: &Want, value_of: impl Fn(Col) -> Option<&'e Expr> + Copy) -> Vec<SortKey> {
+pub(super) fn order_below<'e>(
+    want: &Want,
+    value_of: impl Fn(Col) -> Option<&'e Expr> + Copy,
+) -> Vec<SortKey> {
     // The vector of a search may come from a subquery, which is then planned once more.
     let distance = |key: &Expr| value_of(key.as_column()?).filter(|to| operands(to).is_some());
     let key = |key: &SortKey| {
@@ -264,40 +267,6 @@ impl<'a> Planner<'a> {
         Plan { rows, cost, ordered: 0, ..input.then(Node::Op(op), 1.0) }
     }
 
-    /// A union of which only the first rows are read: each input has the order, and stops early.
-    fn merge(&mut self, rel: Rel, want: &Want) -> Plan {
-        let Op::SetOperation(_, columns, lists) = &rel.op else {
-            unreachable!("the caller has matched a union")
-        };
-        let order_in = |list: &Vec<Expr>| {
-            order_below(want, |col| {
-                columns.iter().position(|known| *known == col).map(|place| &list[place])
-            })
-        };
-        let orders: Vec<Vec<SortKey>> = lists.iter().map(order_in).collect();
-        let defined = Cols::from_iter(columns.iter().copied());
-        let is_plain = |key: &SortKey| {
-            !key.expr.is_volatile() && !key.expr.has_subquery() && reads_any(&key.expr, &defined)
-        };
-        if !want.order.iter().all(is_plain)
-            || orders.iter().any(|order| order.len() < want.order.len())
-        {
-            return self.unordered(rel);
-        }
-        let plan = |(input, order)| {
-            let input_want = Want { order, rows: want.rows };
-            self.plan(input, &input_want).sorted(input_want)
-        };
-        let inputs: Vec<Plan> = rel.inputs.into_iter().zip(orders).map(plan).collect();
-        let rows = inputs.iter().map(|plan| plan.rows).sum::<f64>().max(1.0);
-        if want.order.is_empty() {
-            return Plan::new(Node::Op(rel.op), inputs, rows, rows * WORK);
-        }
-        let startup = inputs.iter().map(|plan| plan.cost.startup).sum();
-        let plan = Plan::new(Node::Merge(rel.op, want.order.clone()), inputs, rows, rows * WORK);
-        Plan { ordered: usize::MAX, is_sorted: true, cost: Cost { startup, ..plan.cost }, ..plan }
-    }
-
     /// An aggregation of all rows at once, or group by group if its reader stops early.
     fn aggregate(&mut self, rel: Rel, want: &Want) -> Plan {
         if let Some(plan) = self.extremes(&rel) {
@@ -341,7 +310,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Operators that need no order and promise none.
-    fn unordered(&mut self, Rel { op, inputs }: Rel) -> Plan {
+    pub fn unordered(&mut self, Rel { op, inputs }: Rel) -> Plan {
         if let Some(plan) = system::whole(&op) {
             return plan;
         }

@@ -9,6 +9,7 @@ use quorate_bind::tree::{
 use quorate_catalog::{IndexColumn, IndexDef, IndexId};
 use quorate_types::error::SqlResult;
 
+use super::outer_joins::make_anti_joins;
 use super::simplify::{simplify, simplify_rel};
 
 /// A relation of a statement, with the expressions and columns that are read from its rows.
@@ -154,6 +155,7 @@ fn keep_lateral(rel: &Rel, needed: &mut Cols) {
 /// Columns are unique, so one set serves a whole tree if readers are visited before definers.
 #[recursive::recursive]
 fn prune(rel: &mut Rel, needed: &mut Cols) {
+    make_anti_joins(rel, needed);
     match &mut rel.op {
         Op::Table(table) => {
             table.columns.retain(|(_, col)| needed.contains(col));

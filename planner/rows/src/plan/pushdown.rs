@@ -9,6 +9,8 @@ use quorate_bind::tree::{
 };
 use quorate_types::keyenc::Datum;
 
+use super::outer_joins::make_inner_joins;
+
 /// Parts from which on an expression is not copied into a condition.
 const COPIED_PARTS_MAX: usize = 200;
 
@@ -364,7 +366,11 @@ fn join(mut rel: Rel, mut above: Vec<Expr>) -> Rel {
         to_left
             .extend(on.extract_if(.., |expr| !expr.is_volatile() && !reads_any(expr, &of_right)));
     }
+    if matches!(kind, JoinKind::Inner | JoinKind::Semi) {
+        make_inner_joins(&mut left, &on);
+    }
     if kind != JoinKind::Full {
+        make_inner_joins(&mut right, &on);
         // A side that runs for each left row anyway can use that row to find its own.
         let is_lateral = !right.outer_columns().is_disjoint(&of_left);
         to_left.extend(above.extract_if(.., |expr| may_move(expr) && !reads_any(expr, &of_right)));

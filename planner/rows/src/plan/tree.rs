@@ -64,8 +64,9 @@ pub enum Node {
     /// The input of a sort or an aggregation, which then works on one group of adjacent rows with
     /// equal keys at a time.
     Groups(Vec<Expr>),
-    /// A `UNION ALL` whose inputs and whose rows have this order.
-    Merge(Op, Vec<SortKey>),
+    /// A `UNION ALL` whose inputs and whose rows have this order. An input may have a stage: its
+    /// rows then follow all those of lower stages.
+    Merge(Op, Vec<SortKey>, Vec<Option<usize>>),
     /// The input's rows. For many of them at once, it reads the first rows of scans that an
     /// operator above will run for each.
     ReadAhead(Vec<Arc<Scan>>),
@@ -221,7 +222,7 @@ impl Node {
     pub fn exprs(&self) -> Vec<&Expr> {
         match self {
             Node::Op(op) => op.exprs(),
-            Node::Merge(op, order) => {
+            Node::Merge(op, order, _) => {
                 op.exprs().into_iter().chain(order.iter().map(|key| &key.expr)).collect()
             }
             Node::Scan(scan) => scan.exprs().concat(),
@@ -247,7 +248,7 @@ impl Node {
     pub(super) fn exprs_mut(&mut self) -> Vec<&mut Expr> {
         match self {
             // The keys of a merge have no subqueries.
-            Node::Op(op) | Node::Merge(op, _) => op.exprs_mut(),
+            Node::Op(op) | Node::Merge(op, ..) => op.exprs_mut(),
             Node::Scan(scan) => Arc::make_mut(scan).exprs_mut().into_iter().flatten().collect(),
             Node::SystemSearch(.., key) => vec![key],
             Node::Gate(exprs) | Node::Groups(exprs) => exprs.iter_mut().collect(),
@@ -292,7 +293,7 @@ impl Plan {
     pub fn defined(&self) -> Cols {
         let mut all = Cols::new();
         self.visit(&mut |node| match node {
-            Node::Op(op) | Node::Merge(op, _) | Node::SystemSearch(op, ..) => {
+            Node::Op(op) | Node::Merge(op, ..) | Node::SystemSearch(op, ..) => {
                 all.extend(op.own_columns())
             }
             Node::Scan(scan) => {
