@@ -194,3 +194,17 @@ fn a_left_join_becomes_an_anti_join_or_an_inner_one() {
     let matched = format!("SELECT a.id FROM {join} JOIN c ON c.id = b.id ORDER BY 1");
     assert_eq!((rows(&db, &matched).as_str(), rows_read(&db, &matched)), ("3 4", 6));
 }
+
+#[test]
+fn a_limit_reaches_the_index_below_a_window_that_only_numbers_rows() {
+    let db = database(
+        "CREATE TABLE t (id int PRIMARY KEY, team int, score int); CREATE INDEX ON t (team, score);
+         INSERT INTO t SELECT g, g / 5, g % 5 / 2 FROM generate_series(1, 1000) g; ANALYZE",
+    );
+    let query = "SELECT row_number() OVER w, rank() OVER w, dense_rank() OVER w FROM t
+        WINDOW w AS (PARTITION BY team ORDER BY score) ORDER BY team, score LIMIT 7";
+    assert_eq!(rows(&db, query), "1,1,1 2,2,2 3,2,2 4,4,3 1,1,1 2,1,1 3,3,2");
+    assert_eq!(rows_read(&db, query), 7);
+    let last = "SELECT rank() OVER (ORDER BY team) FROM t ORDER BY id DESC LIMIT 2";
+    assert_eq!(rows(&db, last), "1000 995");
+}

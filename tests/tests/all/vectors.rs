@@ -187,6 +187,34 @@ async fn a_search_fills_its_limit_and_sees_what_its_transaction_sees() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_search_never_reads_much_more_than_the_exact_one() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("it starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let index = "CREATE INDEX near ON item USING hnsw (e vector_l2_ops)";
+    for sql in [ITEM, &fill(1, 6_000), index, "ANALYZE item"] {
+        text(&client, sql).await;
+    }
+    // A round reads the 6,000 entries of the index, and the exact search the 6,000 rows.
+    for (list, filter, most) in [
+        ("id", format!("{NEAR} < 0.001"), 6_300),
+        ("id", format!("{NEAR} <= 0.9"), 6_300),
+        ("id", format!("1.1 < 2 - ({NEAR}) AND tenant IS NOT NULL"), 6_300),
+        ("id", String::from("e <-> '[-1,0,0,0,-1,0,0,0]' < 1"), 13_000),
+        ("id", String::from("NOT id % 2000 > 0"), 13_000),
+        (&format!("rank() OVER (ORDER BY {NEAR}), id"), String::from("true"), 6_300),
+    ] {
+        let search = format!("SELECT {list} FROM item WHERE {filter} ORDER BY {NEAR} LIMIT 10");
+        assert!(text(&client, &format!("EXPLAIN {search}")).await.contains("using near"));
+        let found = text(&client, &search).await;
+        let read = rows_read(&client).await;
+        assert!(read <= most, "{search} reads {read} rows");
+        let exact = format!("BEGIN; SET LOCAL enable_indexscan = off; {search}; COMMIT");
+        assert_eq!(found, text(&client, &exact).await, "{search}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn vectors_far_from_the_centroids_and_half_vectors_are_found() {
     let _permit = permit::busy().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("it starts");

@@ -4,6 +4,7 @@
 //!   `search`. `lookup` and `ahead` batch the `reads` of scans that run for many rows.
 //! * `basic`: filters, computed columns, limits, `VALUES` and functions.
 //! * `join`, `aggregate`, `sort`, `window`, `sets`, `with` and `lock` are what their names say.
+//! * `numbering` is a window that holds no rows.
 //! * `nearest` sorts the `candidates` that a vector index gives it.
 //! * `ordered` works on inputs that have an order already.
 //! * `adaptive` hands a large subtree to the batch engine, and `observed` counts rows.
@@ -24,6 +25,7 @@ mod lookup;
 mod merged;
 mod mixed;
 mod nearest;
+pub(crate) mod numbering;
 mod observed;
 mod ordered;
 pub mod pages;
@@ -247,6 +249,9 @@ impl<'a> Builder<'a> {
             Op::Join(JoinKind::Full, on) => self.full_join(plan, on),
             Op::Join(kind, on) => self.nested_loop(plan, *kind, on),
             Op::Aggregate { keys, calls, sets } => self.aggregate(plan, keys, calls, sets.as_ref()),
+            Op::Window(window, calls) if numbering::only_numbers(calls) => {
+                self.numbering(plan, window, calls)
+            }
             Op::Window(window, calls) => self.window(plan, window, calls),
             Op::Distinct(keys) => self.distinct(plan, keys),
             Op::Sort(keys) if plan.is_nearest() => self.nearest(plan, keys),

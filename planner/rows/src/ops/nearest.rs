@@ -8,6 +8,9 @@
 //! Estimates are weak for vectors that lie far from all centroids. The nearest rows then often had
 //! bad ones, and that causes a larger round too.
 //!
+//! A threshold on the distance is not part of that filter: the first row beyond it ends the search.
+//! A round that would read more than the exact search gives way to it, until a row is returned.
+//!
 //! If the reader goes on, so do the rounds. They may find a row too late for its place, so a reader
 //! that drops rows must sort again (`late_rows`), or else it gets an exact search.
 
@@ -17,9 +20,10 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_bind::tree::{Expr, Kind, Scope, SortKey};
+use quorate_bind::tree::{Cols, Expr, Kind, Scope, SortKey};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
 use quorate_types::order::{Direction, append_sort_key};
 
 use super::candidates::{Candidates, Search};
@@ -27,6 +31,7 @@ use super::keys::{KeyMaker, KeySet};
 use super::scan::Scan;
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted, finish, row, slots};
 use crate::eval::Program;
+use crate::plan::nearest::{bounded_distance, candidates_for};
 use crate::plan::{self, Node, Plan};
 use crate::{Frame, Reservation, RowBuffer, Slot};
 
@@ -55,8 +60,12 @@ enum Phase {
     /// The scan's row gets its distance.
     Measuring,
     Returning,
-    /// The session has asked for an exact search, or the reader may need any row.
+    /// The rounds have become too large.
+    GivingWay,
+    /// The session has asked for an exact search, or the reader may need any row, or it is cheaper.
     Exact,
+    /// A row lay beyond the threshold.
+    Ended,
 }
 
 /// The state of one execution.
@@ -69,6 +78,7 @@ struct Progress {
     goal: usize,
     /// The last round is good for so many nearest rows, before the filter.
     ranks: f64,
+    candidates_max: Option<f64>,
     probes: usize,
     is_exhausted: bool,
     is_trained: bool,
@@ -80,6 +90,8 @@ struct Progress {
     rows: RowBuffer,
     /// Their keys.
     keys: Vec<Bytes>,
+    /// Whether each lies beyond the threshold.
+    are_beyond: Vec<bool>,
     /// The sort key and the place of each of them that has not been returned.
     waiting: BTreeSet<(Vec<u8>, usize)>,
     /// The sort key of the last row that was returned.
@@ -88,12 +100,20 @@ struct Progress {
     memory: Reservation,
 }
 
+/// The slots of a condition on a distance, and of the vector from which that is measured.
+struct Threshold {
+    holds: Slot,
+    query: Slot,
+}
+
 struct NearestRows {
     plan: Arc<plan::Scan>,
     scan: Scan,
     tenants: KeyMaker,
     query: Slot,
+    /// The program also computes the threshold.
     distance: (Program, Slot),
+    threshold: Option<Threshold>,
     columns: Vec<Slot>,
     /// The sort of all rows.
     exact: Boxed,
@@ -124,6 +144,12 @@ impl Progress {
     }
 
     fn begin_round(&mut self, ranks: f64, probes_min: usize) {
+        if self.returned == 0
+            && self.candidates_max.is_some_and(|most| candidates_for(ranks) > most)
+        {
+            self.phase = Phase::GivingWay;
+            return;
+        }
         self.ranks = ranks;
         let round = |search: Arc<Search>| Box::pin(search.round(ranks, probes_min)) as _;
         self.searching = self.search.clone().map(round);
@@ -147,12 +173,16 @@ impl Progress {
 }
 
 impl NearestRows {
+    fn search_exactly(&mut self) {
+        self.wanted.into_iter().for_each(|wanted| self.exact.expect(wanted));
+        self.progress = Progress { phase: Phase::Exact, ..Progress::default() };
+    }
+
     fn open(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
         let effort = frame.run()?.session.search_effort();
         let is_fillable = |wanted: &Wanted| !wanted.is_thinned || wanted.takes_late_rows;
         let Some(wanted) = self.wanted.filter(is_fillable).filter(|_| !effort.is_exact) else {
-            self.wanted.into_iter().for_each(|wanted| self.exact.expect(wanted));
-            self.progress.phase = Phase::Exact;
+            self.search_exactly();
             return Poll::Ready(Ok(()));
         };
         let nearest = search_of(&self.plan)?;
@@ -177,6 +207,7 @@ impl NearestRows {
         }));
         let goal = (wanted.rows as f64).max(1.0);
         self.progress.goal = goal as usize;
+        self.progress.candidates_max = nearest.candidates_max;
         self.progress.begin_round((goal / nearest.passing).min(GUESSED_RANKS_MAX).max(goal), 0);
         Poll::Ready(Ok(()))
     }
@@ -203,6 +234,12 @@ impl NearestRows {
         if key < progress.floor && !self.wanted.is_some_and(|wanted| wanted.takes_late_rows) {
             return Ok(());
         }
+        let failed = self.threshold.as_ref().filter(|test| frame[test.holds] != Datum::Bool(true));
+        // The distance from another vector says nothing of the later rows.
+        if failed.is_some_and(|test| frame[test.query] != frame[self.query]) {
+            return Ok(());
+        }
+        progress.are_beyond.push(failed.is_some());
         progress.memory.grow(frame, KEY_BYTES)?;
         progress.waiting.insert((key, progress.rows.len()));
         progress.keys.push(self.scan.last_key.clone());
@@ -216,6 +253,8 @@ impl Operator for NearestRows {
             let progress = &mut self.progress;
             match progress.phase {
                 Phase::Exact => return self.exact.next(frame, cx),
+                Phase::GivingWay => self.search_exactly(),
+                Phase::Ended => return row(false),
                 Phase::Opening => ready!(self.open(frame, cx))?,
                 Phase::Searching => {
                     let found = ready!(finish(&mut progress.searching, cx))?;
@@ -238,6 +277,10 @@ impl Operator for NearestRows {
                     let Some((key, place)) = progress.waiting.pop_first() else {
                         return row(false);
                     };
+                    if progress.are_beyond[place] {
+                        progress.phase = Phase::Ended;
+                        continue;
+                    }
                     progress.rows.load(place, frame, &self.columns);
                     progress.floor = key;
                     progress.returned += 1;
@@ -265,19 +308,21 @@ impl Operator for NearestRows {
 }
 
 impl Builder<'_> {
-    /// The program for the distance of a row. It takes the search's vector from the slot `query`.
+    /// The program for the distance of a row, and for some further values. It takes the search's
+    /// vector from the slot `query`.
     fn distance(
         &mut self,
         distance: &Expr,
+        further: &[Expr],
         search: &plan::Nearest,
         query: Slot,
     ) -> SqlResult<(Program, Vec<Slot>)> {
-        let mut distance = distance.clone();
-        let Some(operand) = distance.args.iter_mut().find(|arg| **arg == search.query) else {
-            return self.program([&distance]);
-        };
-        *operand = Expr::new(Kind::Operand(Scope::Construct, 0), operand.ty, Vec::new());
-        self.with_operands(Scope::Construct, vec![query], |builder| builder.program([&distance]))
+        let mut values = [std::slice::from_ref(distance), further].concat();
+        let operand = Expr::new(Kind::Operand(Scope::Construct, 0), search.query.ty, Vec::new());
+        if let Some(arg) = values[0].args.iter_mut().find(|arg| **arg == search.query) {
+            *arg = operand;
+        }
+        self.with_operands(Scope::Construct, vec![query], |builder| builder.program(&values))
     }
 
     pub(super) fn nearest(&mut self, plan: &Plan, order: &[SortKey]) -> SqlResult<Boxed> {
@@ -285,17 +330,33 @@ impl Builder<'_> {
         let Node::Scan(planned) = &input.node else {
             return Err(SqlError::internal("a search without its scan"));
         };
-        let mut scan = Scan::new(self, planned, input)?;
+        let search = search_of(planned)?;
+        let mut candidates = Arc::clone(planned);
+        let mut further = Vec::new();
+        if let Some(place) = search.threshold {
+            let columns = Cols::from_iter(planned.table.columns.iter().map(|(_, col)| *col));
+            let distance = bounded_distance(&planned.filter[place], &columns);
+            let mut operands = distance.into_iter().flat_map(|distance| &distance.args);
+            if let Some(query) = operands.find(|arg| arg.columns().is_disjoint(&columns)) {
+                further = vec![Arc::make_mut(&mut candidates).filter.remove(place), query.clone()];
+            }
+        }
+        let mut scan = Scan::new(self, &candidates, input)?;
         let rest = &mut scan.keys.rest;
-        let tenants = KeyMaker::of_index(&search_of(planned)?.access, &planned.table.def, rest)?;
+        let tenants = KeyMaker::of_index(&search.access, &planned.table.def, rest)?;
         let query = rest.next().ok_or_else(|| SqlError::internal("a search without its vector"))?;
-        let (distance, results) = self.distance(&order[0].expr, search_of(planned)?, query)?;
+        let (distance, results) = self.distance(&order[0].expr, &further, search, query)?;
+        let threshold = match results[..] {
+            [_, holds, query] => Some(Threshold { holds, query }),
+            _ => None,
+        };
         Ok(Box::new(NearestRows {
-            plan: Arc::clone(planned),
+            plan: candidates,
             scan,
             tenants,
             query,
             distance: (distance, results[0]),
+            threshold,
             columns: slots(&plan.live),
             exact: self.sort(plan, order)?,
             wanted: None,

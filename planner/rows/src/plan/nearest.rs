@@ -1,6 +1,6 @@
 //! Orders by the distance to a vector, and the searches in vector indexes that provide them.
 
-use quorate_bind::tree::{Cols, Expr, Kind, Op, SortKey};
+use quorate_bind::tree::{Cols, CompareOp, Expr, Kind, Op, SortKey};
 use quorate_catalog::indexes::vectors::VectorIndex;
 use quorate_functions::extensions::vector::{metric_of, metric_of_operator};
 use quorate_functions::names::operator_symbol;
@@ -9,6 +9,7 @@ use quorate_types::PgType;
 use quorate_types::order::Direction;
 use quorate_types::simple::vector::Precision;
 
+use super::barriers::is_harmless;
 use super::cost::{CALL, Cost, GET, Want};
 use super::paths::Finder;
 use super::pushdown::reads_any;
@@ -24,6 +25,11 @@ const WIDE_RANKS: f64 = 100.0;
 const UNTRAINED_ENTRIES_MIN: f64 = 5_000.0;
 /// The cost of estimating the distance of an entry.
 const CODE: f64 = 0.03;
+
+/// A candidate is read by its key, which takes as long as so many rows of the exact search.
+const ROWS_PER_CANDIDATE: f64 = 20.0;
+/// So many candidates are always worth reading.
+const FEW_CANDIDATES: f64 = 2_000.0;
 
 /// How many rows with the best estimates have nearly all of so many nearest ones.
 pub(crate) fn candidates_for(ranks: f64) -> f64 {
@@ -52,6 +58,25 @@ pub(super) fn operands(expr: &Expr) -> Option<(&'static str, [&Expr; 2])> {
         && metric_of(function.0.name).is_some()
         && !expr.is_volatile();
     is_distance.then_some((function.0.name, [a, b]))
+}
+
+/// The distance that a condition keeps below a value which is the same for all rows with these
+/// columns, as `d < 0.3` and `1 - d > 0.7` do.
+pub(crate) fn bounded_distance<'e>(condition: &'e Expr, columns: &Cols) -> Option<&'e Expr> {
+    let (Kind::Compare(op), [a, b]) = (&condition.kind, &condition.args[..]) else { return None };
+    let (op, subject, bound) =
+        if reads_any(a, columns) { (*op, a, b) } else { (op.flipped(), b, a) };
+    let distance = match (op, &subject.kind, &subject.args[..]) {
+        (CompareOp::Lt | CompareOp::Le, ..) => subject,
+        (CompareOp::Gt | CompareOp::Ge, Kind::Call(function), [from, distance])
+            if function.0.name == "pg_sub" && !reads_any(from, columns) =>
+        {
+            distance
+        }
+        _ => return None,
+    };
+    let is_fixed = !reads_any(bound, columns) && !condition.is_volatile();
+    (is_fixed && operands(distance).is_some()).then_some(distance)
 }
 
 impl<'e> Distance<'e> {
@@ -94,7 +119,7 @@ impl Plan {
             _ if self.is_nearest() => is_thinned,
             Node::Op(Op::Sort(_) | Op::Limit { .. }) | Node::Groups(_) => false,
             Node::Merge(..) => self.inputs.iter().any(below(is_thinned)),
-            Node::Op(Op::Compute(_)) => self.inputs.iter().any(below(is_thinned)),
+            Node::Op(Op::Compute(_) | Op::Window(..)) => self.inputs.iter().any(below(is_thinned)),
             _ => self.inputs.first().is_some_and(below(true)),
         }
     }
@@ -115,6 +140,20 @@ impl Plan {
 }
 
 impl Finder<'_, '_> {
+    /// The place of a condition that may end a search. It will be tested last, so it must guard no
+    /// other one.
+    fn threshold(&self, order: Distance<'_>) -> Option<usize> {
+        let is_threshold = |condition: &Expr| {
+            let Some(expr) = bounded_distance(condition, &self.defined) else { return false };
+            let key = SortKey { expr: expr.clone(), direction: Direction::default() };
+            Distance::of(&key, &self.defined).is_some_and(|bounded| {
+                bounded.metric == order.metric && bounded.vector == order.vector
+            })
+        };
+        let place = self.conditions.iter().rposition(|parsed| is_threshold(parsed.0))?;
+        self.conditions[place + 1..].iter().all(|parsed| is_harmless(parsed.0)).then_some(place)
+    }
+
     /// The search in an index for the first rows of an order, with its cost. `size` is the number
     /// of the table's rows, and `rows` that of those which meet the conditions.
     pub fn nearest(
@@ -142,7 +181,13 @@ impl Finder<'_, '_> {
         if index.training.is_none() && entries < UNTRAINED_ENTRIES_MIN {
             return None;
         }
-        let passing = (rows / entries).min(1.0);
+        let threshold = self.threshold(distance);
+        let bound = threshold.map(|place| self.conditions[place].0);
+        let passing = (rows / self.estimator.share(bound, &self.defined) / entries).min(1.0);
+        // The exact search would test the conditions again.
+        let may_give_way = self.estimator.table(self.table).is_some()
+            && self.conditions.iter().all(|parsed| !parsed.0.is_volatile());
+        let candidates_max = (size / ROWS_PER_CANDIDATE).max(FEW_CANDIDATES);
         let all = candidates_for(wanted / passing).min(entries);
         let first = candidates_for(wanted.min(WIDE_RANKS)).min(all);
         let cost = Cost::first(2.0 * CALL + entries * CODE + first + (all - first) * GET);
@@ -152,6 +197,8 @@ impl Finder<'_, '_> {
             symbol: operator_symbol(operands(&key.expr)?.0),
             entries: entries / spans,
             passing,
+            threshold,
+            candidates_max: (may_give_way && entries > candidates_max).then_some(candidates_max),
         };
         Some((nearest, cost))
     }

@@ -19,6 +19,7 @@ use super::reports::LOOKUP_WEIGHT;
 use super::restrictions::varies;
 use super::simplify::specialize;
 use super::{Node, Plan, Planning, Subplan, system};
+use crate::ops::numbering::only_numbers;
 
 /// The rows that a function is taken to return, and a limit that is not known to keep.
 const GUESSED_ROWS: f64 = 100.0;
@@ -204,15 +205,17 @@ impl<'a> Planner<'a> {
             }
             Op::Limit { .. } => self.limit(rel, want),
             Op::Lock(_) => self.plan(rel.inputs.remove(0), want).then(Node::Op(rel.op), 1.0),
-            Op::Window(ref window, _) => {
+            Op::Window(ref window, ref calls) => {
                 let key =
                     |key: &Expr| SortKey { expr: key.clone(), direction: Direction::default() };
                 let order: Vec<SortKey> =
                     window.partition.iter().map(key).chain(window.order.clone()).collect();
                 let ordered = want.met_by(&order);
-                let input_want = Want { order, rows: None };
+                let stops_early = only_numbers(calls) && (ordered > 0 || want.order.is_empty());
+                let input_want = Want { order, rows: want.rows.filter(|_| stops_early) };
                 let input = self.plan(rel.inputs.remove(0), &input_want).sorted(input_want);
-                Plan { ordered, ..input.then(Node::Op(rel.op), 1.0).blocking() }
+                let plan = Plan { ordered, ..input.then(Node::Op(rel.op), 1.0) };
+                if stops_early { plan } else { plan.blocking() }
             }
             // Only a reader that stops early makes up for the batch engine, which loses the order.
             Op::Distinct(ref keys) if want.rows.is_some() => {

@@ -53,8 +53,12 @@ pub struct Nearest {
     pub symbol: &'static str,
     /// The estimated entries of each span of `access`.
     pub entries: f64,
-    /// The estimated share of their rows that pass the filter.
+    /// The estimated share of their rows that pass the filter, apart from the threshold.
     pub passing: f64,
+    /// The place of a condition in the filter that bounds a distance.
+    pub threshold: Option<usize>,
+    /// The candidates from which on the exact search is cheaper.
+    pub candidates_max: Option<f64>,
 }
 
 /// An order of an index's columns with different directions.
