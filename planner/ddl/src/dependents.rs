@@ -17,7 +17,7 @@ use quorate_catalog::{
 };
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::names::QualifiedName;
+use quorate_types::names::PUBLIC;
 
 use crate::collations::CollationOp;
 use crate::extensions::{ExtensionOp, uses};
@@ -45,14 +45,22 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// The names that a text has if it names an object. Tenants use the same ones in their schemas.
+    fn names_of(&self, id: ObjectId) -> Option<Vec<&str>> {
+        let name = self.before.name_by_id(id)?;
+        let is_always_qualified =
+            self.before.id_of_type(name) == Some(id) && name.schema() != PUBLIC;
+        Some([name.local()].into_iter().chain(is_always_qualified.then(|| name.schema())).collect())
+    }
+
     /// A quick test before a text is parsed.
-    fn dropped_name_in(&self, sql: &str) -> Option<&str> {
-        let name = |id: &ObjectId| self.before.name_by_id(*id).map(QualifiedName::local);
-        self.gone.iter().filter_map(name).find(|name| may_contain(sql, name))
+    fn may_name_dropped(&self, sql: &str) -> bool {
+        let mut all = self.gone.iter().filter_map(|id| self.names_of(*id));
+        all.any(|names| names.iter().all(|name| may_contain(sql, name)))
     }
 
     fn dropped_in(&self, sql: &str) -> Option<ObjectId> {
-        self.dropped_name_in(sql)?;
+        self.may_name_dropped(sql).then_some(())?;
         self.before.named_in(sql).intersection(&self.gone).next().copied()
     }
 
@@ -102,7 +110,7 @@ impl Search<'_> {
             }
             (_, Target::Type(ty, _)) => self.dropped_rows_in(**ty),
             (_, Target::Text(sql, text)) => {
-                self.dropped_name_in(sql)?;
+                self.may_name_dropped(sql).then_some(())?;
                 text.binding_pieces(sql).into_iter().find_map(|sql| self.dropped_in(sql))
             }
             (_, Target::Role(_)) => None,
@@ -302,8 +310,8 @@ impl Search<'_> {
             }
         }
         let is_left = |id: &ObjectId| !self.gone.contains(id);
-        let names = self.gone.iter().filter_map(|id| before.name_by_id(*id));
-        let tables = names.flat_map(|name| before.tables_naming(name.local()));
+        let names = self.gone.iter().filter_map(|id| self.names_of(*id));
+        let tables = names.flat_map(|names| before.tables_naming(&names));
         let of_tables = tables.filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         let of_types = before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         if self.extensions.is_empty()

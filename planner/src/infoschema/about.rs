@@ -7,6 +7,8 @@ use quorate_catalog::roles::grants::shown;
 use quorate_catalog::roles::{DATABASE_OWNER, On, role_oid};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::routines::built_in::is_internal;
+use quorate_catalog::schemas::SchemaDef;
+use quorate_catalog::schemas::lookup::NO_PUBLIC;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
 use quorate_ddl::print::Shown;
@@ -91,6 +93,12 @@ impl<'a> About<'a> {
     ) -> impl Iterator<Item = T> + use<'a, T, All, Find> {
         let listed = self.only.into_iter().flatten().filter_map(move |id| find(*id));
         self.only.is_none().then_some(all).into_iter().flatten().chain(listed)
+    }
+
+    pub fn schemas(&self) -> impl Iterator<Item = &'a Arc<SchemaDef>> + use<'a> {
+        let catalog = self.catalog;
+        let all = self.wanted(catalog.schemas(), |id| catalog.schema_by_id(id));
+        all.filter(|def| def.name.local != NO_PUBLIC)
     }
 
     pub fn tables(&self) -> impl Iterator<Item = &'a Arc<TableDef>> + use<'a> {

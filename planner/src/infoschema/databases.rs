@@ -37,7 +37,7 @@ pub(super) fn pg_database(about: &About<'_>, out: &mut Relation) {
 
 pub(super) fn pg_namespace(about: &About<'_>, out: &mut Relation) {
     let fixed = FIXED.into_iter().filter(|(_, name)| about.catalog.has_schema(name));
-    let made = about.catalog.schemas().map(|def| (def.id.oid(), def.name.local.as_str()));
+    let made = about.schemas().map(|def| (def.id.oid(), def.name.local.as_str()));
     for (oid, name) in fixed.chain(made).filter(|(_, name)| *name != LARGE_OBJECTS) {
         let on = about
             .catalog

@@ -4,21 +4,27 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use quorate_bind::Context;
 use quorate_bind::tree::{KeyedRows, Rows, SystemRows, SystemTable};
 use quorate_catalog::built_in::Row;
-use quorate_catalog::schemas::INFORMATION_SCHEMA;
+use quorate_catalog::schemas::{FIXED, INFORMATION_SCHEMA, PG_CATALOG};
 use quorate_catalog::{CatalogSnapshot, Link, ObjectId};
 use quorate_functions::cast::string;
 use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
-use quorate_types::names::{PUBLIC, QualifiedName};
+use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::about::About;
 use super::extensions::{self, Installed};
 use super::layout::Layout;
 use super::relation::Relation;
 use super::{Fill, Source, built_in};
+
+/// The objects of `public` that an estimate counts. With more, it is taken to have all.
+const COUNTED_MAX: usize = 500;
+/// The share of schemas that an estimate takes to have an object of a given name.
+const NAMESAKES: f64 = 0.1;
 
 /// How the value of a column leads to the objects whose rows may have it.
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +37,20 @@ pub(super) enum Key {
     Name,
     /// The oid of a table that the object refers to or is a partition of, or of its index.
     Parent,
+    /// The oid or the name of the object's schema.
+    Schema,
+    /// The name of the schema that the object is.
+    SchemaName,
+}
+
+/// Some of the built-in rows.
+#[derive(Clone, Copy)]
+enum BuiltIn<'a> {
+    All,
+    /// The rows that have a value in the column at a place.
+    With(usize, &'a Datum<'a>),
+    /// The rows of the extensions in a schema.
+    InstalledIn(&'a str),
 }
 
 fn sorted(mut ids: Vec<ObjectId>) -> Vec<ObjectId> {
@@ -39,8 +59,10 @@ fn sorted(mut ids: Vec<ObjectId>) -> Vec<ObjectId> {
     ids
 }
 
-fn named(catalog: &CatalogSnapshot, name: &str) -> Vec<ObjectId> {
-    let schemas = catalog.schemas().map(|def| def.name.local.as_str()).chain([PUBLIC]);
+/// The objects of a name in one schema, or in all.
+fn named(catalog: &CatalogSnapshot, name: &str, schema: Option<&str>) -> Vec<ObjectId> {
+    let all = || catalog.schemas().map(|def| def.name.local.as_str()).chain([PUBLIC]);
+    let schemas = schema.is_none().then(all).into_iter().flatten().chain(schema);
     let names = schemas.flat_map(|schema| {
         [name]
             .into_iter()
@@ -86,23 +108,33 @@ struct Maker {
     database: String,
     path: Vec<String>,
     all: OnceLock<Rows>,
+    /// The rows of the schemas that have been asked for.
+    of_schemas: Mutex<BTreeMap<String, Rows>>,
+    /// The expected relations of a schema.
+    schema_size: OnceLock<f64>,
     /// The oid of the schema of each extension of the database.
     installed: OnceLock<BTreeMap<&'static str, u32>>,
 }
 
 impl Maker {
-    /// The rows of some objects, after the built-in rows that have a value in a column.
-    fn rows_of(&self, only: Option<&[ObjectId]>, key: Option<(usize, &Datum<'_>)>) -> Rows {
+    /// The rows of some objects, after some built-in rows.
+    fn rows_of(&self, only: Option<&[ObjectId]>, built_in: BuiltIn<'_>) -> Rows {
         let catalog = &self.catalog;
         let layout = self.layout;
-        let name = key.and_then(|(_, value)| string(value).ok());
+        let value = if let BuiltIn::With(_, value) = built_in { Some(value) } else { None };
+        let name = value.and_then(|value| string(value).ok());
         let about = About { catalog, database: &self.database, path: &self.path, only, name };
-        let is_of_user = key.is_some_and(|(_, value)| {
+        let is_of_user = value.is_some_and(|value| {
             value.int().is_ok_and(|oid| ObjectId::of_oid(oid as u32).is_some())
         });
         let rows = if is_of_user { &[] } else { layout.built_in_rows() };
-        let rows =
-            rows.iter().filter(|row| key.is_none_or(|(place, value)| row.values[place] == *value));
+        let rows = rows.iter().filter(|row| match built_in {
+            BuiltIn::All => true,
+            BuiltIn::With(place, value) => row.values[place] == *value,
+            BuiltIn::InstalledIn(schema) => {
+                row.row.extension().is_some_and(|name| catalog.schema_of_extension(name) == schema)
+            }
+        });
         let installed = |row: Row| {
             let place = |of: Installed<'_>| (of.extension.name, of.schema);
             let all = || extensions::installed(&about).into_iter().map(place).collect();
@@ -128,24 +160,37 @@ impl Maker {
     fn key(&self, place: usize) -> Option<Key> {
         self.keys.iter().find(|(at, _)| *at == place).map(|(_, key)| *key)
     }
-}
 
-impl KeyedRows for Maker {
-    fn all(&self) -> Rows {
-        self.all.get_or_init(|| self.rows_of(None, None)).clone()
+    /// The rows that may be of a schema.
+    fn rows_in(&self, schema: &str) -> Rows {
+        if [PG_CATALOG, INFORMATION_SCHEMA].contains(&schema) {
+            return self.all();
+        }
+        if let Some(rows) = self.of_schemas.lock().get(schema) {
+            return rows.clone();
+        }
+        let only = Vec::from_iter(self.catalog.ids_in(&SchemaName::new(schema)));
+        let rows = self.rows_of(Some(&only), BuiltIn::InstalledIn(schema));
+        if !only.is_empty() {
+            self.of_schemas.lock().insert(schema.to_owned(), rows.clone());
+        }
+        rows
     }
 
-    fn with_key(&self, place: usize, value: &Datum<'_>) -> Rows {
+    /// The rows that may have the value of a key which names an object.
+    fn rows_with(&self, place: usize, value: &Datum<'_>, schema: Option<&str>) -> Rows {
         /// A name of this length may have been cut.
         const NAME_BYTES: usize = 60;
         let catalog = &self.catalog;
         let only = match (self.key(place), value) {
-            (_, Datum::Null) => return Rows::default(),
             (Some(Key::Name), _)
                 if let Ok(name) = string(value)
                     && (name.len() < NAME_BYTES || !name.starts_with('_')) =>
             {
-                named(catalog, name)
+                named(catalog, name, schema)
+            }
+            (Some(Key::SchemaName), _) if let Ok(name) = string(value) => {
+                Vec::from_iter(catalog.schema(name).map(|def| def.id))
             }
             // Rows of many objects have the oid 0, which stands for none.
             (_, Datum::Int(0)) => return self.all(),
@@ -154,22 +199,60 @@ impl KeyedRows for Maker {
             (Some(Key::Parent), Datum::Int(oid)) => children(catalog, *oid as u32),
             _ => return self.all(),
         };
-        self.rows_of(Some(&only), Some((place, value)))
+        self.rows_of(Some(&only), BuiltIn::With(place, value))
     }
 
-    fn is_key(&self, place: usize) -> bool {
-        self.key(place).is_some()
+    fn schema_size(&self) -> f64 {
+        let all = self.catalog.relation_count() as f64;
+        match self.catalog.ids_in(&SchemaName::new(PUBLIC)).take(COUNTED_MAX).count() {
+            COUNTED_MAX => all,
+            public => (all / (self.catalog.schema_count() + 1) as f64).max(public as f64),
+        }
     }
 
-    fn estimates(&self) -> (f64, f64) {
+    fn all_rows(&self) -> f64 {
         let of_system = match self.layout.name {
+            "pg_namespace" => return (self.catalog.schema_count() + FIXED.len()) as f64,
             "tables" => Layout::of("pg_catalog", "pg_class"),
             "columns" => Layout::of("pg_catalog", "pg_attribute"),
             _ => Some(self.layout),
         };
         let built_in = of_system.map_or(0, |layout| layout.built_in_rows().len());
-        let made = self.rows_each * self.catalog.relation_count() as f64;
-        (built_in as f64 + made, self.rows_each)
+        built_in as f64 + self.rows_each * self.catalog.relation_count() as f64
+    }
+}
+
+impl KeyedRows for Maker {
+    fn all(&self) -> Rows {
+        self.all.get_or_init(|| self.rows_of(None, BuiltIn::All)).clone()
+    }
+
+    fn with_keys(&self, keys: &[(usize, &Datum<'_>)]) -> Rows {
+        if keys.iter().any(|(_, value)| value.is_null()) {
+            return Rows::default();
+        }
+        let is_schema = |place: usize| matches!(self.key(place), Some(Key::Schema));
+        let schema = keys.iter().find(|key| is_schema(key.0)).and_then(|(_, value)| match value {
+            Datum::Int(oid) => self.catalog.schema_name(*oid as u32),
+            name => string(name).ok(),
+        });
+        match (keys.iter().find(|key| !is_schema(key.0)), schema) {
+            (Some((place, value)), _) => self.rows_with(*place, value, schema),
+            (None, Some(schema)) => self.rows_in(schema),
+            (None, None) => self.all(),
+        }
+    }
+
+    fn estimate(&self, places: &[usize]) -> Option<f64> {
+        let keys = places.iter().map(|place| self.key(*place)).collect::<Option<Vec<_>>>()?;
+        let objects = match keys[..] {
+            [] => return Some(self.all_rows()),
+            [Key::Schema] => self.schema_size.get_or_init(|| self.schema_size()).max(2.0),
+            [Key::Name] => 1.0 + NAMESAKES * self.catalog.schema_count() as f64,
+            [_] | [Key::Name, Key::Schema] => 1.0,
+            _ => return None,
+        };
+        Some(self.rows_each * objects)
     }
 }
 
@@ -189,6 +272,8 @@ pub(super) fn table(
         database: context.database.to_owned(),
         path: context.path.to_vec(),
         all: OnceLock::new(),
+        of_schemas: Mutex::default(),
+        schema_size: OnceLock::new(),
         installed: OnceLock::new(),
     };
     let guard = guarded_column(layout).map(|_| &(SystemTable::GUARD, PgType::Oid));

@@ -25,7 +25,7 @@ impl Entry {
         };
         let rows = match &table.rows {
             SystemRows::Fixed(rows) => rows.clone(),
-            SystemRows::Keyed(rows) => rows.with_key(place, value),
+            SystemRows::Keyed(rows) => rows.with_keys(&[(place, value)]),
             SystemRows::Live => return Vec::new(),
         };
         let found = rows.iter().filter(|row| row[place] == *value);

@@ -81,11 +81,16 @@ const fn keyed(
 }
 
 const BY_OID: &[(&str, Key)] = &[("oid", Key::Oid)];
-const BY_TABLE_NAME: &[(&str, Key)] = &[("table_name", Key::Name)];
+const BY_TABLE_NAME: &[(&str, Key)] = &[("table_name", Key::Name), ("table_schema", Key::Schema)];
 
 /// No name occurs in both schemas. A table that is not listed has only its built-in rows, if any.
 const SOURCES: &[Source] = &[
-    keyed("pg_class", classes::pg_class, 2.0, &[("oid", Key::Oid), ("relname", Key::Name)]),
+    keyed(
+        "pg_class",
+        classes::pg_class,
+        2.0,
+        &[("oid", Key::Oid), ("relname", Key::Name), ("relnamespace", Key::Schema)],
+    ),
     keyed("pg_attribute", attributes::pg_attribute, 9.0, &[("attrelid", Key::Oid)]),
     keyed("pg_attrdef", attributes::pg_attrdef, 1.0, &[("adrelid", Key::Oid)]),
     keyed("pg_index", indexes::pg_index, 1.5, &[("indrelid", Key::Oid), ("indexrelid", Key::Oid)]),
@@ -93,7 +98,12 @@ const SOURCES: &[Source] = &[
         "pg_constraint",
         constraints::pg_constraint,
         1.5,
-        &[("conrelid", Key::Oid), ("oid", Key::Oid), ("confrelid", Key::Parent)],
+        &[
+            ("conrelid", Key::Oid),
+            ("oid", Key::Oid),
+            ("confrelid", Key::Parent),
+            ("connamespace", Key::Schema),
+        ],
     ),
     keyed("pg_trigger", triggers::pg_trigger, 0.5, &[("tgrelid", Key::Oid), ("oid", Key::Oid)]),
     keyed("pg_description", comments::pg_description, 0.5, &[("objoid", Key::Oid)]),
@@ -110,12 +120,17 @@ const SOURCES: &[Source] = &[
         &[("partrelid", Key::Oid)],
     ),
     keyed("pg_sequence", classes::pg_sequence, 0.5, &[("seqrelid", Key::Oid)]),
-    keyed("pg_tables", classes::pg_tables, 1.0, &[("tablename", Key::Name)]),
+    keyed(
+        "pg_tables",
+        classes::pg_tables,
+        1.0,
+        &[("tablename", Key::Name), ("schemaname", Key::Schema)],
+    ),
     keyed(
         "pg_indexes",
         indexes::pg_indexes,
         1.5,
-        &[("tablename", Key::Name), ("indexname", Key::Name)],
+        &[("tablename", Key::Name), ("indexname", Key::Name), ("schemaname", Key::Schema)],
     ),
     keyed(
         "pg_type",
@@ -124,6 +139,12 @@ const SOURCES: &[Source] = &[
         &[("oid", Key::Type), ("typname", Key::Name), ("typrelid", Key::Oid)],
     ),
     keyed("pg_proc", routines::pg_proc, 0.5, &[("oid", Key::Oid), ("proname", Key::Name)]),
+    keyed(
+        "pg_namespace",
+        databases::pg_namespace,
+        1.0,
+        &[("oid", Key::Oid), ("nspname", Key::SchemaName)],
+    ),
     keyed("pg_opclass", |_, _| {}, 0.0, BY_OID),
     keyed("pg_operator", |_, _| {}, 0.0, BY_OID),
     keyed("tables", standard::tables, 1.0, BY_TABLE_NAME),
@@ -143,7 +164,6 @@ const SOURCES: &[Source] = &[
     whole("pg_extension", extensions::pg_extension),
     whole("pg_get_keywords", databases::pg_get_keywords),
     whole("pg_matviews", views::pg_matviews),
-    whole("pg_namespace", databases::pg_namespace),
     whole("pg_policies", policies::pg_policies),
     whole("pg_policy", policies::pg_policy),
     whole("pg_publication", publications::pg_publication),

@@ -168,14 +168,12 @@ pub trait KeyedRows: std::fmt::Debug + Send + Sync {
     /// All rows.
     fn all(&self) -> Rows;
 
-    /// The rows that have a value in the column at a place, and perhaps a few others.
-    fn with_key(&self, place: usize, value: &Datum<'_>) -> Rows;
+    /// The rows that have some values in the columns at some places, and perhaps others.
+    fn with_keys(&self, keys: &[(usize, &Datum<'_>)]) -> Rows;
 
-    /// Whether the column at a place is a key.
-    fn is_key(&self, place: usize) -> bool;
-
-    /// The expected number of all rows, and of those with one value of a key.
-    fn estimates(&self) -> (f64, f64);
+    /// The expected number of rows with given values in the columns at some places, or of all rows.
+    /// `None` if those columns are no key together.
+    fn estimate(&self, places: &[usize]) -> Option<f64>;
 }
 
 /// A call of a set-returning function. A scalar function counts as returning one row.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_types::RowType;
 use quorate_types::array::element_of;
-use quorate_types::names::QualifiedName;
+use quorate_types::names::{QualifiedName, SchemaName};
 
 use super::codec::Definition;
 use crate::collations::CollationDef;
@@ -47,6 +47,8 @@ pub enum Link {
     Calls(ObjectId),
     /// A stored expression of a table has the word with this hash.
     HasWord(u64),
+    /// An object is in the schema whose name has this hash.
+    InSchema(u64),
     /// A table has policies.
     Policies,
     /// A table is a materialized view.
@@ -83,6 +85,13 @@ impl Link {
             }
             _ => None,
         }
+    }
+
+    /// The link of the objects in a schema.
+    pub(crate) fn of_schema(name: &SchemaName) -> Self {
+        let mut hasher = DefaultHasher::new();
+        name.hash(&mut hasher);
+        Self::InSchema(hasher.finish())
     }
 
     /// A link for each run of letters and digits in a text. An expression that names an object has
@@ -158,16 +167,15 @@ impl Object {
     }
 
     pub fn links(&self) -> Vec<Link> {
-        match self {
+        let mut links = match self {
             Self::Table(def) => links_of(def),
             Self::Sequence(def) => Vec::from_iter(def.owner.map(|(table, _)| Link::OwnedBy(table))),
             Self::View(def) => Vec::from_iter(def.uses.is_none().then_some(Link::Unfinished)),
-            Self::Type(_)
-            | Self::Collation(_)
-            | Self::Schema(_)
-            | Self::Routine(_)
-            | Self::Listed(_) => Vec::new(),
-        }
+            Self::Type(_) | Self::Collation(_) | Self::Routine(_) => Vec::new(),
+            Self::Schema(_) | Self::Listed(_) => return Vec::new(),
+        };
+        links.push(Link::of_schema(self.name().parent()));
+        links
     }
 }
 

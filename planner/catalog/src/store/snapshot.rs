@@ -9,7 +9,7 @@ use quorate_types::RowType;
 use quorate_types::enums::name_domain;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::locale::Locale;
-use quorate_types::names::QualifiedName;
+use quorate_types::names::{QualifiedName, SchemaName};
 use quorate_types::simple::composite::RowDef;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
@@ -320,9 +320,22 @@ impl CatalogSnapshot {
         self.linked(link).filter_map(|id| self.table_by_id(id))
     }
 
-    /// The tables whose stored expressions may have a name, by id.
-    pub fn tables_naming(&self, name: &str) -> Vec<&Arc<TableDef>> {
-        let words = Vec::from_iter(Link::of_words(name));
+    /// The relations, types, collations and routines of a schema, by id.
+    pub fn ids_in<'s>(&'s self, schema: &'s SchemaName) -> impl Iterator<Item = ObjectId> {
+        let is_inside = move |name: &QualifiedName| name.parent() == schema;
+        self.linked(Link::of_schema(schema))
+            .filter(move |id| self.name_by_id(*id).is_some_and(is_inside))
+    }
+
+    /// The number of stored schemas.
+    pub fn schema_count(&self) -> usize {
+        depend_on_all();
+        self.schemas.size()
+    }
+
+    /// The tables whose stored expressions may have all of some names, by id.
+    pub fn tables_naming(&self, names: &[&str]) -> Vec<&Arc<TableDef>> {
+        let words = Vec::from_iter(names.iter().flat_map(|name| Link::of_words(name)));
         let mut lists = Vec::from_iter(words.iter().map(|word| self.linked(*word)));
         if lists.is_empty() {
             return self.tables().collect();

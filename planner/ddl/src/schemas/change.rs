@@ -1,5 +1,6 @@
 //! Creates, renames and drops schemas, and moves tables between them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_catalog::kv::WriteOp;
@@ -108,18 +109,19 @@ pub(crate) fn for_temporary(
 
 /// What is in a schema, for messages.
 fn contents(catalog: &CatalogSnapshot, schema: &SchemaName) -> Vec<String> {
-    let is_inside = |name: &QualifiedName| name.parent() == schema;
-    let tables = catalog.tables().filter(|table| is_inside(&table.name)).map(|table| {
+    let ids = Vec::from_iter(catalog.ids_in(schema));
+    let ids = || ids.iter().copied();
+    let tables = ids().filter_map(|id| catalog.table_by_id(id)).map(|table| {
         let kind = if table.materialized.is_some() { "materialized view" } else { "table" };
         format!("{kind} {}", table.name.sql())
     });
-    let views = catalog.views().map(|view| ("view", &view.name));
-    let free = catalog.sequences().filter(|def| def.owner.is_none());
+    let views = ids().filter_map(|id| catalog.view_by_id(id)).map(|view| ("view", &view.name));
+    let free = ids().filter_map(|id| catalog.sequence_by_id(id)).filter(|def| def.owner.is_none());
     let free = free.map(|def| ("sequence", &def.name));
-    let types = ColumnBasis::all(catalog).into_iter().map(|basis| (basis.word(), basis.name()));
-    let others = views.chain(free).chain(types).filter(|(_, name)| is_inside(name));
+    let types = ids().filter_map(|id| ColumnBasis::by_id(catalog, id));
+    let others = views.chain(free).chain(types.map(|basis| (basis.word(), basis.name())));
     let others = others.map(|(kind, name)| format!("{kind} {}", name.sql()));
-    let routines = catalog.routines().filter(|def| is_inside(&def.name));
+    let routines = ids().filter_map(|id| catalog.routine_by_id(id));
     let stored = schema.stored();
     let listed = catalog.listed_in(&stored).map(|def| def.described());
     listed.chain(tables).chain(others).chain(routines.map(|def| def.described(catalog))).collect()
@@ -186,13 +188,15 @@ fn drop_contents(
     schemas: &[SchemaName],
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let is_inside = |name: &QualifiedName| schemas.contains(name.parent());
+    let ids = BTreeSet::from_iter(schemas.iter().flat_map(|schema| catalog.ids_in(schema)));
+    let ids = || ids.iter().copied();
     // A partition goes with its table, whatever its own schema is.
-    let is_dropped = |table: &&Arc<TableDef>| {
-        is_inside(&table.name) || catalog.ancestors(table).any(|parent| is_inside(&parent.name))
-    };
-    let tables: Vec<&Arc<TableDef>> = catalog.tables().filter(is_dropped).collect();
-    for basis in ColumnBasis::all(catalog).into_iter().filter(|basis| is_inside(basis.name())) {
+    let inside = ids().filter_map(|id| catalog.table_by_id(id));
+    let dropped = inside.flat_map(|table| catalog.with_partitions(table));
+    let dropped = BTreeSet::from_iter(dropped.map(|table| table.id));
+    let is_dropped = |table: &&Arc<TableDef>| dropped.contains(&table.id);
+    let tables = Vec::from_iter(dropped.iter().filter_map(|id| catalog.table_by_id(*id)));
+    for basis in ids().filter_map(|id| ColumnBasis::by_id(catalog, id)) {
         // A collation is known by its name, which another database may use too.
         let is_beside = |name: &QualifiedName| name.database() == basis.name().database();
         let mut others =
@@ -210,9 +214,9 @@ fn drop_contents(
     for schema in schemas {
         catalog.listed_in(&schema.stored()).for_each(|def| listed::change::remove(def, change));
     }
-    let views = catalog.views().filter(|view| is_inside(&view.name)).map(|view| view.id);
+    let views = ids().filter(|id| catalog.view_by_id(*id).is_some());
     change.writes.extend(views.map(|id| WriteOp::delete(codec::view_key(id))));
-    let routines = catalog.routines().filter(|def| is_inside(&def.name));
+    let routines = ids().filter_map(|id| catalog.routine_by_id(id));
     change.writes.extend(routines.map(|def| WriteOp::delete(codec::routine_key(def.id))));
     let names: Vec<QualifiedName> = tables.iter().map(|table| table.name.clone()).collect();
     foreign_keys::before_drop(catalog, &names, true, change)?;
@@ -221,7 +225,7 @@ fn drop_contents(
             tables::change::remove(catalog, table, change);
         }
     }
-    let free = catalog.sequences().filter(|def| is_inside(&def.name) && def.owner.is_none());
+    let free = ids().filter_map(|id| catalog.sequence_by_id(id)).filter(|def| def.owner.is_none());
     free.for_each(|def| sequences::change::forget(def, change));
     Ok(())
 }

@@ -183,15 +183,6 @@ pub(crate) enum ColumnBasis<'a> {
 }
 
 impl<'a> ColumnBasis<'a> {
-    /// The types and collations of a catalog, by id.
-    pub fn all(catalog: &'a CatalogSnapshot) -> Vec<Self> {
-        let types = catalog.types().map(|def| Self::Type(def));
-        let mut all =
-            Vec::from_iter(types.chain(catalog.collations().map(|def| Self::Collation(def))));
-        all.sort_by_key(|basis| basis.id());
-        all
-    }
-
     pub fn by_id(catalog: &'a CatalogSnapshot, id: ObjectId) -> Option<Self> {
         match catalog.type_by_id(id) {
             Some(def) => Some(Self::Type(def)),

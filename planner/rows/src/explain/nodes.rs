@@ -156,12 +156,17 @@ impl Printer<'_> {
             Node::Op(Op::Lock(locks)) if locks[0].1.for_write => return self.item(&plan.inputs[0]),
             _ if plan.is_nearest() || plan.sorts_late_rows => return self.item(&plan.inputs[0]),
             Node::Scan(scan) => self.scan(scan, plan),
-            Node::SystemSearch(Op::System(table, _), key, value) => {
-                let column = &table.columns[key.place].0;
-                let value = self.names.expr(value);
-                let operator = if key.is_pattern { "~" } else { "=" };
+            Node::SystemSearch(Op::System(table, _), keys) => {
+                let conditions = keys.iter().map(|(key, value)| {
+                    let operator = if key.is_pattern { "~" } else { "=" };
+                    format!(
+                        "({} {operator} {})",
+                        table.columns[key.place].0,
+                        self.names.expr(value)
+                    )
+                });
                 let item = Item::new("Index Scan").on(&table.name, &table.name);
-                item.with("Index Cond", vec![format!("({column} {operator} {value})")])
+                item.with("Index Cond", conditions.collect())
             }
             Node::Lookup(lookup) => self.lookup(lookup, plan),
             Node::Op(Op::Join(kind, on)) => self.join(*kind, on, plan, &plan.inputs[1]),

@@ -222,7 +222,7 @@ impl<'a> Builder<'a> {
         let op = match &plan.node {
             Node::Op(op) => op,
             Node::Scan(scan) => return Ok(Box::new(scan::Scan::new(self, scan, plan)?)),
-            Node::SystemSearch(op, key, value) => return self.system(op, Some((*key, value))),
+            Node::SystemSearch(op, keys) => return self.system(op, keys),
             Node::Groups(keys) => return self.groups(plan, keys),
             Node::Merge(union, order, stages) => return self.merge(plan, union, order, stages),
             Node::ReadAhead(scans) => return self.read_ahead(plan, scans),
@@ -234,7 +234,7 @@ impl<'a> Builder<'a> {
         match op {
             Op::Table(_) => Err(SqlError::internal("a table without an access path")),
             Op::Barrier => Err(SqlError::internal("a barrier in a plan")),
-            Op::System(..) => self.system(op, None),
+            Op::System(..) => self.system(op, &[]),
             Op::Values(columns, rows) => self.values_rows(columns, rows),
             Op::Input(columns, InputRows::Supplied) => Ok(basic::input(columns)),
             Op::Input(columns, rows) => Ok(transition::scan(columns, *rows)),

@@ -13,11 +13,10 @@ use crate::eval::Program;
 use crate::plan::SystemKey;
 use crate::{Frame, Slot};
 
-/// The value that the wanted rows have in a column.
+/// The values that the wanted rows have in some columns.
 struct Key {
-    column: SystemKey,
+    columns: Vec<(SystemKey, Slot)>,
     program: Program,
-    value: Slot,
 }
 
 struct System {
@@ -31,12 +30,14 @@ struct System {
 }
 
 impl Builder<'_> {
-    pub(super) fn system(&mut self, op: &Op, key: Option<(SystemKey, &Expr)>) -> SqlResult<Boxed> {
+    pub(super) fn system(&mut self, op: &Op, keys: &[(SystemKey, Expr)]) -> SqlResult<Boxed> {
         let Op::System(table, columns) = op else {
             return Err(SqlError::internal("a search in something else than a system table"));
         };
-        let key = key.map(|(column, value)| {
-            self.program([value]).map(|(program, slots)| Key { column, program, value: slots[0] })
+        let key = (!keys.is_empty()).then(|| {
+            let (program, slots) = self.program(keys.iter().map(|(_, value)| value))?;
+            let columns = keys.iter().map(|(column, _)| *column).zip(slots).collect();
+            SqlResult::Ok(Key { columns, program })
         });
         let (table, columns) = (Arc::clone(table), columns.clone());
         Ok(Box::new(System {
@@ -56,14 +57,16 @@ fn literal_of(pattern: &[u8]) -> Option<&[u8]> {
     name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_').then_some(name)
 }
 
-fn search(source: &dyn KeyedRows, column: SystemKey, value: &Datum<'_>) -> Rows {
-    if !column.is_pattern {
-        return source.with_key(column.place, value);
-    }
-    match value.bytes().ok().and_then(literal_of) {
-        Some(name) => source.with_key(column.place, &Datum::Bytes(name.into())),
-        None => source.all(),
-    }
+fn search(source: &dyn KeyedRows, key: &Key, frame: &Frame) -> Rows {
+    let value = |(column, slot): &(SystemKey, Slot)| {
+        let value = match column.is_pattern {
+            true => Datum::Bytes(literal_of(frame[*slot].bytes().ok()?)?.into()),
+            false => frame[*slot].borrowed(),
+        };
+        Some((column.place, value))
+    };
+    let values = Vec::from_iter(key.columns.iter().filter_map(value));
+    source.with_keys(&Vec::from_iter(values.iter().map(|(place, value)| (*place, value))))
 }
 
 impl Operator for System {
@@ -74,7 +77,7 @@ impl Operator for System {
             (None, SystemRows::Keyed(source), None) => self.rows.insert(source.all()),
             (None, SystemRows::Keyed(source), Some(key)) => {
                 ready!(key.program.poll(frame, cx))?;
-                self.rows.insert(search(&**source, key.column, &frame[key.value]))
+                self.rows.insert(search(&**source, key, frame))
             }
             (None, SystemRows::Live, _) => {
                 if self.waiting.is_none() {

@@ -66,7 +66,7 @@ fn hash_keys(conditions: &[Expr], defined: &Cols) -> (Vec<[Expr; 2]>, Vec<Expr>)
 fn probes_by(plan: &Plan, outer: &Cols) -> bool {
     match &plan.node {
         Node::Scan(scan) => scan.is_keyed_by(outer),
-        Node::SystemSearch(.., key) => reads_any(key, outer),
+        Node::SystemSearch(_, keys) => keys.iter().any(|(_, value)| reads_any(value, outer)),
         _ => plan.inputs.iter().any(|input| probes_by(input, outer)),
     }
 }

@@ -9,6 +9,8 @@ use super::{Node, Plan, SystemKey};
 /// The cost of building a row, and of beginning to build any.
 const ROW: f64 = 3.0;
 const START: f64 = 30.0;
+/// The conditions that are tried as keys.
+const KEYS_MAX: usize = 4;
 
 /// Whether equal values of two types are equal datums.
 fn are_alike(a: PgType, b: PgType) -> bool {
@@ -29,14 +31,14 @@ fn column_of(expr: &Expr) -> Option<Col> {
 pub(super) fn whole(op: &Op) -> Option<Plan> {
     let Op::System(table, _) = op else { return None };
     let SystemRows::Keyed(source) = &table.rows else { return None };
-    let rows = source.estimates().0.max(1.0);
+    let rows = source.estimate(&[])?.max(1.0);
     Some(Plan {
         is_known: true,
         ..Plan::new(Node::Op(op.clone()), Vec::new(), rows, START + rows * ROW)
     })
 }
 
-/// The plan that finds the rows of a system table by a key, if a condition gives its value. The
+/// The plan that finds the rows of a system table by a key, if conditions give its values. The
 /// conditions must still be tested.
 pub(super) fn search(op: &Op, conditions: &[Expr]) -> Option<Plan> {
     let Op::System(table, columns) = op else { return None };
@@ -49,7 +51,7 @@ pub(super) fn search(op: &Op, conditions: &[Expr]) -> Option<Plan> {
             && !value.is_volatile()
             && !parses_text(value, &value.columns())
             && are_alike(column.ty, value.ty);
-        (is_known && source.is_key(*place))
+        (is_known && source.estimate(&[*place]).is_some())
             .then(|| (SystemKey { place: *place, is_pattern }, value.clone()))
     };
     let keys = conditions.iter().filter_map(|one| match (&one.kind, one.args.as_slice()) {
@@ -58,8 +60,16 @@ pub(super) fn search(op: &Op, conditions: &[Expr]) -> Option<Plan> {
         (Kind::Call(function), [a, b]) if function.0.name == "pg_match" => key(a, b, true),
         _ => None,
     });
-    let (key, value) = keys.min_by_key(|(key, value)| (key.is_pattern, value.columns().len()))?;
-    let (node, rows) =
-        (Node::SystemSearch(op.clone(), key, Box::new(value)), source.estimates().1.max(1.0));
+    let mut keys = Vec::from_iter(keys);
+    keys.sort_by_key(|(key, value)| (key.is_pattern, value.columns().len()));
+    keys.truncate(KEYS_MAX);
+    let singles = keys.iter().map(|key| vec![key.clone()]);
+    let pairs = keys.iter().flat_map(|a| keys.iter().map(move |b| vec![a.clone(), b.clone()]));
+    let estimated = singles.chain(pairs).filter_map(|keys| {
+        let places = Vec::from_iter(keys.iter().map(|(key, _)| key.place));
+        Some((source.estimate(&places)?.max(1.0), keys))
+    });
+    let (rows, keys) = estimated.min_by(|a, b| a.0.total_cmp(&b.0))?;
+    let node = Node::SystemSearch(op.clone(), keys);
     Some(Plan { is_known: true, ..Plan::new(node, Vec::new(), rows, START + rows * ROW) })
 }

@@ -48,8 +48,8 @@ pub enum Node {
     Op(Op),
     /// A table through one of its indexes.
     Scan(Arc<Scan>),
-    /// The rows of a system table that may have the value of an expression in a column.
-    SystemSearch(Op, SystemKey, Box<Expr>),
+    /// The rows of a system table that may have the values of some expressions in its columns.
+    SystemSearch(Op, Vec<(SystemKey, Expr)>),
     /// The input's rows if all conditions hold, which read none of its columns.
     Gate(Vec<Expr>),
     /// The input's rows whose keys equal outer values. It is read once, into a hash table.
@@ -74,7 +74,7 @@ pub enum Node {
     Batch(Arc<Plan>),
 }
 
-/// The column of a [`Node::SystemSearch`].
+/// A column of a [`Node::SystemSearch`].
 #[derive(Debug, Clone, Copy)]
 pub struct SystemKey {
     /// The column's place in its table.
@@ -226,7 +226,7 @@ impl Node {
                 op.exprs().into_iter().chain(order.iter().map(|key| &key.expr)).collect()
             }
             Node::Scan(scan) => scan.exprs().concat(),
-            Node::SystemSearch(.., key) => vec![key],
+            Node::SystemSearch(_, keys) => keys.iter().map(|(_, value)| value).collect(),
             Node::Gate(exprs) | Node::Groups(exprs) => exprs.iter().collect(),
             Node::Hashed { keys, .. } => keys.iter().flatten().collect(),
             Node::Lookup(lookup) => {
@@ -250,7 +250,7 @@ impl Node {
             // The keys of a merge have no subqueries.
             Node::Op(op) | Node::Merge(op, ..) => op.exprs_mut(),
             Node::Scan(scan) => Arc::make_mut(scan).exprs_mut().into_iter().flatten().collect(),
-            Node::SystemSearch(.., key) => vec![key],
+            Node::SystemSearch(_, keys) => keys.iter_mut().map(|(_, value)| value).collect(),
             Node::Gate(exprs) | Node::Groups(exprs) => exprs.iter_mut().collect(),
             Node::Hashed { keys, .. } => keys.iter_mut().flatten().collect(),
             Node::Lookup(lookup) => lookup
