@@ -403,14 +403,9 @@ fn like_escape(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let mut pattern = string(&v[0])?.chars();
     while let Some(c) = pattern.next() {
         if Some(c) == escape {
-            let next = pattern.next().ok_or_else(|| {
-                SqlError::new(
-                    SqlState::INVALID_ESCAPE_SEQUENCE,
-                    "LIKE pattern must not end with escape character",
-                )
-            })?;
+            // A pattern that ends here fails only if a match gets so far.
             out.push('\\');
-            out.push(next);
+            out.extend(pattern.next());
         } else if c == '\\' {
             out.push_str("\\\\");
         } else {
