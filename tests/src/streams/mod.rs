@@ -257,7 +257,7 @@ impl Sides {
         if let Err(error) = self.commit(statements).await {
             let message = error.as_db_error().map_or("no answer", |error| error.message());
             if sqlstate(&error) != "0A000" {
-                return Err(End::Difference(format!("Quorate fails: {message}")));
+                return Err(End::Difference(format!("Quorate fails: {error:?}")));
             }
             *report.refused.entry(message.to_owned()).or_default() += 1;
         } else if !statements.is_empty() {

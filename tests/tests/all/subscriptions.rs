@@ -129,6 +129,9 @@ async fn every_kind_of_change_of_postgresql_is_applied() {
     run(&here, "ALTER SUBSCRIPTION s REFRESH PUBLICATION").await;
     run(&source, "INSERT INTO later VALUES (2)").await;
     wait_until_equal((&source, "TABLE later"), (&here, "later")).await;
+    // The copy may have brought those rows. The stream must have passed the old name too.
+    run(&source, "DELETE FROM later WHERE id = 1").await;
+    wait_until_equal((&source, "TABLE later"), (&here, "later")).await;
     run(&here, "ALTER TABLE later RENAME TO renamed").await;
     run(&source, "ALTER TABLE later RENAME TO renamed; INSERT INTO renamed VALUES (3)").await;
     wait_until_equal((&source, "TABLE renamed"), (&here, "renamed")).await;
@@ -345,13 +348,13 @@ async fn a_truncation_leaves_no_local_row_without_its_parent() {
     let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let [source, here] = subscribed(&postgres, &demo).await;
-    run(&source, "INSERT INTO t VALUES (100, 'parent')").await;
+    run(&source, "INSERT INTO t VALUES (100, 'top')").await;
     wait_until_equal((&source, "TABLE t"), (&here, "t")).await;
     run(&here, "CREATE TABLE notes (id int REFERENCES t); INSERT INTO notes VALUES (100), (NULL)")
         .await;
     run(&source, "TRUNCATE t").await;
     wait_for_error(&here, "referenced in a foreign key").await;
-    assert_eq!(text(&here, "SELECT v FROM t WHERE id = 100").await, "parent");
+    assert_eq!(text(&here, "SELECT v FROM t WHERE id = 100").await, "top");
     run(&here, "DELETE FROM notes WHERE id = 100").await;
     wait_until_equal((&source, "TABLE t"), (&here, "t")).await;
 }
