@@ -68,7 +68,7 @@ fn a_correlated_aggregate_of_many_rows_reads_its_table_once() {
         ("(SELECT count(amount) + 1 FROM sale WHERE part = p.id) > stock", true),
         ("0 = (SELECT count(*) FROM sale WHERE part = p.id)", true),
         // The sum of the group 0, which no part asks for, is 0.
-        ("id % 3 > 0 AND stock = (SELECT 8 / sum(amount) FROM sale WHERE part = p.id)", false),
+        ("id % 3 <> 0 AND stock = (SELECT 8 / sum(amount) FROM sale WHERE part = p.id)", true),
         ("stock > (SELECT sum(amount) FROM sale WHERE part = p.id AND random() < 2)", false),
         ("id < 9 AND stock > (SELECT sum(amount) FROM sale WHERE part = p.id)", false),
     ] {
@@ -82,6 +82,49 @@ fn a_correlated_aggregate_of_many_rows_reads_its_table_once() {
             assert!(rows_read(&db, &query) <= 46_000, "{test}");
         }
     }
+}
+
+#[test]
+fn a_joined_aggregate_fails_only_where_its_subquery_would() {
+    let db = database(
+        "CREATE TABLE part (id int PRIMARY KEY, stock int);
+         CREATE TABLE sale (id int PRIMARY KEY, part int, amount int);
+         CREATE TABLE bound (id int PRIMARY KEY, least int);
+         CREATE INDEX ON sale (part);
+         INSERT INTO part SELECT g, g % 7 FROM generate_series(1, 10000) g;
+         INSERT INTO sale SELECT g, g % 9000, sign(g % 9000) * (g % 5 + 1)
+             FROM generate_series(1, 27000) g;
+         INSERT INTO bound VALUES (1, 5); ANALYZE",
+    );
+    let of = |value: &str| format!("(SELECT {value} FROM sale WHERE part = p.id)");
+    let unasked = format!("b.least < {}", of("20 / sum(amount)"));
+    let guards = [
+        format!("{} <> 0", of("count(*)")),
+        format!("{} IN (1, 2, 3)", of("count(*)")),
+        format!("(stock < 0 OR {} > 0)", of("count(*)")),
+        String::from("abs(abs(abs(p.id + b.id))) <= 9000"),
+    ];
+    let guarded = guards.map(|guard| format!("{guard} AND stock < {}", of("20 / count(*)")));
+    let count =
+        |test: &String| rows(&db, &format!("SELECT count(*) FROM part p, bound b WHERE {test}"));
+    assert_eq!(count(&unasked), "1799");
+    guarded.iter().for_each(|test| assert_eq!(count(test), "7714", "{test}"));
+}
+
+#[test]
+fn no_function_is_tried_on_the_statistics_of_hidden_rows() {
+    let db = database(
+        "CREATE TABLE t (id int PRIMARY KEY, name text);
+         INSERT INTO t SELECT g, 'secret' || g FROM generate_series(1, 10000) g;
+         CREATE VIEW shown WITH (security_barrier) AS SELECT * FROM t WHERE id % 2 = 0;
+         ANALYZE",
+    );
+    let expected = |table: &str, guess: &str| {
+        let test = format!("CASE WHEN left(name, 6) = '{guess}' THEN 'x' ELSE name END = 'y'");
+        analyzed(&db, &format!("SELECT id FROM {table} WHERE {test}"))["Plan"]["Plan Rows"].take()
+    };
+    assert_ne!(expected("t", "secret"), expected("t", "public"));
+    assert_eq!(expected("shown", "secret"), expected("shown", "public"));
 }
 
 #[test]

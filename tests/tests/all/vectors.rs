@@ -195,13 +195,14 @@ async fn a_search_never_reads_much_more_than_the_exact_one() {
     for sql in [ITEM, &fill(1, 6_000), index, "ANALYZE item"] {
         text(&client, sql).await;
     }
-    // A round reads the 6,000 entries of the index, and the exact search the 6,000 rows.
+    // A round reads the 6,000 entries of the index, and the exact search the 6,000 rows. A rare
+    // filter takes two rounds with fewer than 1,000 candidates, and then the exact search.
     for (list, filter, most) in [
         ("id", format!("{NEAR} < 0.001"), 6_300),
         ("id", format!("{NEAR} <= 0.9"), 6_300),
         ("id", format!("1.1 < 2 - ({NEAR}) AND tenant IS NOT NULL"), 6_300),
-        ("id", String::from("e <-> '[-1,0,0,0,-1,0,0,0]' < 1"), 13_000),
-        ("id", String::from("NOT id % 2000 > 0"), 13_000),
+        ("id", String::from("e <-> '[-1,0,0,0,-1,0,0,0]' < 1"), 19_000),
+        ("id", String::from("NOT id % 2000 > 0"), 19_000),
         (&format!("rank() OVER (ORDER BY {NEAR}), id"), String::from("true"), 6_300),
     ] {
         let search = format!("SELECT {list} FROM item WHERE {filter} ORDER BY {NEAR} LIMIT 10");

@@ -10,6 +10,7 @@ use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
 
+use super::barriers::is_harmless;
 use super::cost::{Cost, Want, sorting};
 use super::pushdown::reads_any;
 use super::questions::{Asker, Sampled, Test, Values};
@@ -50,6 +51,8 @@ pub(super) struct Estimator<'a> {
     statistics: Option<&'a Statistics>,
     tables: BTreeMap<ObjectId, Option<Arc<TableStatistics>>>,
     columns: BTreeMap<Col, Subject>,
+    /// The columns below a barrier, whose statistics may describe rows that the user must not see.
+    guarded: Cols,
     /// The expressions of indexes, by their first column.
     parts: BTreeMap<Col, Vec<(Expr, Subject)>>,
 }
@@ -65,6 +68,7 @@ impl<'a> Estimator<'a> {
             statistics,
             tables,
             columns,
+            guarded: Cols::new(),
             parts,
         }
     }
@@ -75,6 +79,7 @@ impl<'a> Estimator<'a> {
         rel.inputs.iter().for_each(|input| self.learn(input));
         let derived: Vec<(Col, &Expr)> = match &rel.op {
             Op::Table(table) => return self.learn_table(table),
+            Op::Barrier => return self.guarded.extend(rel.defined()),
             Op::Aggregate { keys: computed, .. } | Op::Compute(computed) => {
                 computed.iter().map(|(col, key)| (*col, key)).collect()
             }
@@ -191,7 +196,8 @@ impl<'a> Estimator<'a> {
             return self.equal(expr);
         }
         let columns = expr.columns();
-        let only = columns.first().filter(|_| columns.len() == 1);
+        let may_try = is_harmless(expr) || columns.is_disjoint(&self.guarded);
+        let only = columns.first().filter(|_| columns.len() == 1 && may_try);
         let sampled = only.and_then(|col| self.columns.get(col)?.sampled.as_ref());
         let repeats = sampled.and_then(|sampled| self.asker.repeats(sampled, expr));
         self.equal(expr).max(repeats.unwrap_or(0.0)).max(FEW)

@@ -2,7 +2,8 @@
 //!
 //! `a.x > (SELECT sum(b.y) FROM b WHERE b.k = a.k)` becomes a left join of `a` with
 //! `SELECT k, sum(y) FROM b GROUP BY k`, which the batch engine can run. That join also computes
-//! groups that no row of `a` asks for, so nothing that is computed for them may fail.
+//! groups that no row of `a` asks for, so nothing that is computed for them may fail. A condition
+//! that can fail stays above a barrier, where it sees the rows that it saw with its subquery.
 
 use quorate_bind::tree::{
     AggregateCall, Col, Cols, ColumnInfo, CompareOp, Expr, JoinKind, Kind, Op, Rel, Subquery,
@@ -96,21 +97,11 @@ impl Grouping {
 
     /// The comparison of a value of the outer rows with a subquery, and the subquery's place in it.
     fn in_condition(condition: &Expr, outer: &Cols) -> Option<(Self, usize)> {
-        let Kind::Compare(op) = condition.kind else { return None };
+        let Kind::Compare(_) = condition.kind else { return None };
         let place = condition.args.iter().position(Expr::has_subquery)?;
         let Kind::Subquery(subquery) = &condition.args[place].kind else { return None };
-        let other = &condition.args[1 - place];
-        let grouping = Self::of(subquery, outer)?;
-        // Any other condition could become a filter or a hash key of all groups.
-        let waits_for_pairs = op != CompareOp::Eq
-            && reads_any(other, outer)
-            && reads_any(&grouping.value, &grouping.results());
-        let fits = !condition.is_volatile() && !other.has_subquery();
-        (fits && (waits_for_pairs || is_harmless(&grouping.value))).then_some((grouping, place))
-    }
-
-    fn results(&self) -> Cols {
-        self.calls.iter().map(|(col, _)| *col).collect()
+        (!condition.is_volatile() && !condition.args[1 - place].has_subquery()).then_some(())?;
+        Some((Self::of(subquery, outer)?, place))
     }
 
     /// The join of some rows with the groups, and the subquery's value in terms of its columns.
@@ -153,10 +144,18 @@ fn has_grouping(rel: &Rel) -> bool {
 fn join_groups(rel: &mut Rel, columns: &mut Vec<ColumnInfo>) {
     rel.inputs.iter_mut().for_each(|input| join_groups(input, columns));
     let (Op::Filter(conditions), [input]) = (&mut rel.op, &mut rel.inputs[..]) else { return };
-    for condition in conditions.iter_mut().filter(|one| one.has_subquery()) {
-        if let Some((grouping, place)) = Grouping::in_condition(condition, &input.defined()) {
-            (*input, condition.args[place]) = grouping.joined(std::mem::take(input), columns);
+    for mut condition in std::mem::take(conditions) {
+        if condition.has_subquery()
+            && let Some((grouping, place)) = Grouping::in_condition(&condition, &input.defined())
+        {
+            // The earlier conditions may guard this one.
+            let passed = std::mem::take(input).filter(std::mem::take(conditions));
+            (*input, condition.args[place]) = grouping.joined(passed, columns);
+            if !is_harmless(&condition) {
+                *input = std::mem::take(input).then(Op::Barrier);
+            }
         }
+        conditions.push(condition);
     }
 }
 
