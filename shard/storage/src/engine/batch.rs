@@ -1,5 +1,8 @@
 //! [`Batch`]: changes to the engine that become visible together.
 
+use bytes::Bytes;
+use quorate_txn::keys::next_key;
+
 use super::{Cf, KeySpan};
 
 /// One change, borrowed from its batch.
@@ -142,6 +145,16 @@ impl Batch {
         self.ops().filter_map(|op| match op {
             BatchOp::Put { key, value, .. } => Some((key, value)),
             BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
+        })
+    }
+
+    /// The span of a batch that only puts ascending keys; `None` if it is empty.
+    pub fn span_of_sorted(&self) -> Option<KeySpan> {
+        let (first, last) = self.headers.first().zip(self.headers.last())?;
+        let last_end = self.data.len() - last.second_len;
+        Some(KeySpan {
+            start: Bytes::copy_from_slice(&self.data[..first.first_len]),
+            end: next_key(&self.data[last_end - last.first_len..last_end]),
         })
     }
 

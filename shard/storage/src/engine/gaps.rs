@@ -91,6 +91,13 @@ impl Gaps {
         guard
     }
 
+    /// Like [`Self::fill`], for the keys of a file: all from its first to its last one.
+    pub fn fill_span(&self, span: &KeySpan) -> RwLockReadGuard<'_, ()> {
+        let guard = self.writing.read();
+        self.table.lock().cut_out(span);
+        guard
+    }
+
     /// Like [`Self::fill`], for keys that are not known.
     pub fn fill_all(&self) -> RwLockReadGuard<'_, ()> {
         let guard = self.writing.read();
@@ -209,6 +216,17 @@ impl Table {
         self.add(next_key(key), Gap { is_appended_to: true, ..gap });
     }
 
+    /// Takes a span out of all gaps that meet it.
+    fn cut_out(&mut self, span: &KeySpan) {
+        let below = self.by_start.range::<[u8], _>((Unbounded, Excluded(&span.end[..]))).rev();
+        let met = below.take_while(|(_, gap)| gap.end > span.start);
+        for (start, gap) in Vec::from_iter(met.map(|(start, gap)| (start.clone(), gap.clone()))) {
+            self.by_start.remove(&start);
+            self.add(start, Gap { end: span.start.clone(), ..gap.clone() });
+            self.add(span.end.clone(), gap);
+        }
+    }
+
     /// Joins the adjacent gaps that precede a new span, and those that follow it. The newest gap
     /// stays apart until then: a joined gap has the later epoch, and running reads cannot use it.
     fn join_around(&mut self, span: &KeySpan) {
@@ -259,6 +277,19 @@ mod tests {
             gaps.stretch(&span("a", "p"), true, epoch),
             (span("f\0", "p"), Knowledge::Empty)
         );
+    }
+
+    #[test]
+    fn a_file_leaves_only_the_gaps_around_it() {
+        let gaps = Gaps::default();
+        let learn = |span: KeySpan| gaps.confirm(gaps.claim(&span).expect("is free"), &span);
+        [span("a", "d"), span("e", "g"), span("y", "z")].into_iter().for_each(learn);
+        let claim = gaps.claim(&span("h", "x")).expect("is free");
+        drop(gaps.fill_span(&span("c", "m")));
+        gaps.confirm(claim, &span("h", "x"));
+        let absent = (b'a'..=b'z').filter(|key| gaps.is_absent(&[*key])).map(char::from);
+        assert_eq!(String::from_iter(absent), "abmnopqrstuvwy");
+        assert_eq!(gaps.table.lock().by_start.len(), 3);
     }
 
     #[test]

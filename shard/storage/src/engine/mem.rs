@@ -6,6 +6,7 @@ use std::io::Write;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -28,6 +29,7 @@ pub struct MemEngine {
     state: Mutex<State>,
     safe_points: SafePoints,
     columns: ColumnCache,
+    reads: AtomicU64,
 }
 
 /// So small that simulations fill, merge and evict blocks. Each hit is compared with the rows.
@@ -36,7 +38,12 @@ const COLUMNS: ColumnConfig = ColumnConfig { bytes: 32 << 10, block_rows: 8, is_
 impl Default for MemEngine {
     fn default() -> Self {
         let columns = ColumnCache::new(COLUMNS);
-        Self { state: Mutex::default(), safe_points: SafePoints::default(), columns }
+        Self {
+            state: Mutex::default(),
+            safe_points: SafePoints::default(),
+            columns,
+            reads: AtomicU64::new(0),
+        }
     }
 }
 
@@ -103,7 +110,7 @@ impl Engine for MemEngine {
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot + '_> {
-        Box::new(MemSnapshot { families: self.state.lock().now.clone() })
+        Box::new(MemSnapshot { families: self.state.lock().now.clone(), reads: &self.reads })
     }
 
     fn flush(&self) -> Result<(), EngineError> {
@@ -176,8 +183,9 @@ impl Engine for MemEngine {
     }
 
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
-        let noticed = rows.ops().filter(|_| !Bug::CachedIngestionUnnoticed.is_injected());
-        let _changing = self.columns.before_write(noticed);
+        let nothing = Batch::new();
+        let noticed = if Bug::CachedIngestionUnnoticed.is_injected() { &nothing } else { rows };
+        let _changing = self.columns.before_file(noticed);
         let State { now, flushed, writes, .. } = &mut *self.state.lock();
         *writes += 1;
         for families in [now, flushed] {
@@ -235,6 +243,7 @@ impl Engine for MemEngine {
             unflushed_bytes: now.saturating_sub(file_bytes.iter().sum()),
             file_bytes,
             writes: state.writes,
+            reads: self.reads.load(Ordering::Relaxed),
             flushes: state.flushes,
             ..EngineMetrics::default()
         }
@@ -270,12 +279,14 @@ fn parse_rows(data: &[u8]) -> Option<Vec<(Bytes, Bytes)>> {
     rest.is_empty().then_some(rows)
 }
 
-struct MemSnapshot {
+struct MemSnapshot<'a> {
     families: Families,
+    reads: &'a AtomicU64,
 }
 
-impl EngineSnapshot for MemSnapshot {
+impl EngineSnapshot for MemSnapshot<'_> {
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
         let value = self.families[cf.number()].get(key);
         if let Some(value) = value {
             read(value);
@@ -284,6 +295,7 @@ impl EngineSnapshot for MemSnapshot {
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
         Box::new(MemIter {
             map: &self.families[cf.number()],
             lower: lower.to_vec(),

@@ -581,12 +581,13 @@ impl Engine for RocksEngine {
         writer.finish().map_err(storage)?;
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
-        let current = || rows.puts().filter(|_| cf == Cf::Latest);
-        let _writing = self.gaps.fill(current().map(|(key, _)| key));
-        let _changing = self.columns.before_write(rows.ops());
+        let span = rows.span_of_sorted().filter(|_| cf == Cf::Latest);
+        let _writing = span.map(|span| self.gaps.fill_span(&span));
+        let _changing = self.columns.before_file(rows);
         let family = self.family(cf);
         self.db.ingest_external_file_cf_opts(family, &options, vec![path]).map_err(storage)?;
-        current().for_each(|(key, value)| self.rows.written(key, Some(value)));
+        let current = rows.puts().filter(|_| cf == Cf::Latest);
+        current.for_each(|(key, value)| self.rows.written(key, Some(value)));
         Ok(())
     }
 

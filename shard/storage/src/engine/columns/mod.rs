@@ -25,7 +25,7 @@ use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 use table::{Entry, Table};
 
-use super::{BatchOp, Cf, KeySpan};
+use super::{Batch, BatchOp, Cf, KeySpan};
 
 /// The rows of a block on a real node.
 pub const BLOCK_ROWS: usize = 8192;
@@ -133,9 +133,24 @@ impl ColumnCache {
         &self,
         ops: impl Iterator<Item = BatchOp<'a>>,
     ) -> RwLockReadGuard<'_, ()> {
+        self.before(ops, Table::is_empty)
+    }
+
+    /// Like [`Self::before_write`], for the sorted rows of a file. Most files meet no block.
+    pub fn before_file(&self, rows: &Batch) -> RwLockReadGuard<'_, ()> {
+        self.before(rows.ops(), |table| {
+            rows.span_of_sorted().is_none_or(|span| !table.meets(&span))
+        })
+    }
+
+    fn before<'a>(
+        &self,
+        ops: impl Iterator<Item = BatchOp<'a>>,
+        is_unconcerned: impl FnOnce(&Table) -> bool,
+    ) -> RwLockReadGuard<'_, ()> {
         let guard = self.writing.read();
         self.change(|table| {
-            if table.is_empty() {
+            if is_unconcerned(table) {
                 return;
             }
             ops.for_each(|op| match op {

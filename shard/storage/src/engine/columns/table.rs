@@ -9,6 +9,7 @@ use quorate_proto::Timestamp;
 
 use super::Block;
 use super::scanned::Scanned;
+use crate::engine::KeySpan;
 
 /// The memory of an entry besides its block, and of a changed key besides its bytes.
 const ENTRY_BYTES: usize = 512;
@@ -65,6 +66,12 @@ impl Table {
 
     pub fn is_empty(&self) -> bool {
         self.by_start.is_empty()
+    }
+
+    /// Whether an entry has a key of a span with an end.
+    pub fn meets(&self, span: &KeySpan) -> bool {
+        let mut below = self.by_start.range::<[u8], _>((Unbounded, Excluded(&span.end[..])));
+        below.next_back().is_some_and(|(_, entry)| span.start < entry.end)
     }
 
     /// The last entry that starts at or below a key.
