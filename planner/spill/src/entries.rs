@@ -55,17 +55,20 @@ impl Cursor {
 }
 
 /// The keys of a span in order, each with its records from all runs.
+///
+/// A key costs one comparison while its run stays ahead of the others, as runs do that do not
+/// overlap. Otherwise it costs a binary search among the runs.
 #[derive(Debug, Clone)]
 pub struct Entries {
     /// The runs before the first read.
     unopened: Vec<Arc<Run>>,
-    /// The oldest run first; each has a next entry.
+    /// The oldest run first.
     cursors: Vec<Cursor>,
+    /// The places of the cursors that have a next entry. The one that is read next comes last.
+    queue: Vec<usize>,
     start: Vec<u8>,
     end: Option<Vec<u8>>,
     reverse: bool,
-    /// The cursors that have the next key.
-    leading: Vec<usize>,
 }
 
 impl Entries {
@@ -75,48 +78,71 @@ impl Entries {
         end: Option<&[u8]>,
         reverse: bool,
     ) -> Self {
-        let (start, end) = (start.to_vec(), end.map(<[u8]>::to_vec));
-        let (cursors, leading) = Default::default();
-        Self { unopened: runs.cloned().collect(), cursors, start, end, reverse, leading }
+        Self {
+            unopened: runs.cloned().collect(),
+            cursors: Vec::new(),
+            queue: Vec::new(),
+            start: start.to_vec(),
+            end: end.map(<[u8]>::to_vec),
+            reverse,
+        }
+    }
+
+    fn open(&mut self) -> SqlResult<()> {
+        for run in std::mem::take(&mut self.unopened) {
+            let bound = if self.reverse { self.end.as_deref() } else { Some(&self.start[..]) };
+            self.cursors.push(Cursor::at(run, bound)?);
+            self.enqueue(self.cursors.len() - 1)?;
+        }
+        Ok(())
+    }
+
+    /// Whether one cursor is read before another. Of equal keys, the older run's comes first.
+    fn precedes(&self, one: usize, other: usize) -> bool {
+        #[cfg(test)]
+        crate::tests::COMPARISONS.set(crate::tests::COMPARISONS.get() + 1);
+        let key = |place: usize| self.cursors[place].key(self.reverse);
+        match key(one).cmp(key(other)) {
+            Ordering::Equal => one < other,
+            order => order.is_gt() == self.reverse,
+        }
+    }
+
+    /// Gives a cursor its place in the queue, unless its run is used up.
+    fn enqueue(&mut self, cursor: usize) -> SqlResult<()> {
+        if self.cursors[cursor].refill(self.reverse)? {
+            let place = match self.queue.split_last() {
+                Some((next, later)) if self.precedes(*next, cursor) => {
+                    later.partition_point(|other| self.precedes(cursor, *other))
+                }
+                Some(_) | None => self.queue.len(),
+            };
+            self.queue.insert(place, cursor);
+        }
+        Ok(())
     }
 
     fn read(&mut self) -> SqlResult<Option<(Bytes, Bytes)>> {
-        let Self { unopened, cursors, start, end, reverse, leading } = self;
-        let reverse = *reverse;
-        for run in unopened.drain(..) {
-            let mut cursor = Cursor::at(run, if reverse { end.as_deref() } else { Some(start) })?;
-            if cursor.refill(reverse)? {
-                cursors.push(cursor);
-            }
+        if !self.unopened.is_empty() {
+            self.open()?;
         }
-        leading.clear();
-        for (place, cursor) in cursors.iter().enumerate() {
-            let order =
-                leading.first().map(|best| cursor.key(reverse).cmp(cursors[*best].key(reverse)));
-            match order.map(|order| if reverse { order.reverse() } else { order }) {
-                Some(Ordering::Greater) => continue,
-                Some(Ordering::Less) => leading.clear(),
-                Some(Ordering::Equal) | None => {}
-            }
-            leading.push(place);
-        }
-        let Some((first, others)) = leading.split_first() else { return Ok(None) };
-        let (key, mut records) = cursors[*first].take(reverse);
-        if key[..] < start[..] || end.as_ref().is_some_and(|end| key[..] >= end[..]) {
-            cursors.clear();
+        let Some(first) = self.queue.pop() else { return Ok(None) };
+        let (key, records) = self.cursors[first].take(self.reverse);
+        if key[..] < self.start[..] || self.end.as_ref().is_some_and(|end| key[..] >= end[..]) {
+            self.queue.clear();
             return Ok(None);
         }
-        if !others.is_empty() {
-            let mut joined = records.to_vec();
-            others.iter().for_each(|place| joined.extend(cursors[*place].take(reverse).1));
-            records = joined.into();
+        self.enqueue(first)?;
+        let mut joined: Option<Vec<u8>> = None;
+        while let Some(same) = self
+            .queue
+            .pop_if(|next| *next != first && self.cursors[*next].key(self.reverse) == &key[..])
+        {
+            let more = self.cursors[same].take(self.reverse).1;
+            joined.get_or_insert_with(|| records.to_vec()).extend_from_slice(&more);
+            self.enqueue(same)?;
         }
-        for place in leading.iter().rev() {
-            if !cursors[*place].refill(reverse)? {
-                cursors.remove(*place);
-            }
-        }
-        Ok(Some((key, records)))
+        Ok(Some((key, joined.map_or(records, Bytes::from))))
     }
 }
 
@@ -124,6 +150,6 @@ impl Iterator for Entries {
     type Item = SqlResult<(Bytes, Bytes)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.read().inspect_err(|_| self.cursors.clear()).transpose()
+        self.read().inspect_err(|_| self.queue.clear()).transpose()
     }
 }

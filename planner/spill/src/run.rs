@@ -3,10 +3,11 @@
 //! An entry is the length of its key and that of its records, 4 bytes each, and then both.
 
 use std::fs::File;
-use std::hash::{DefaultHasher, Hasher as _};
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::quality::FixedState;
 use parking_lot::Mutex;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -19,9 +20,7 @@ const KEYS_PER_WORD: usize = 5;
 const HEADER_BYTES: usize = 8;
 
 pub(crate) fn hash(key: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(key);
-    hasher.finish()
+    FixedState::default().hash_one(key)
 }
 
 /// The word of a filter that a hash belongs to, and its five bits there.

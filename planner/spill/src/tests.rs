@@ -1,5 +1,6 @@
 //! Spill files against a map in memory.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt as _;
 
@@ -10,6 +11,11 @@ use quorate_types::error::SqlState;
 use super::*;
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+
+thread_local! {
+    /// The comparisons of two runs by the merges of this thread.
+    pub(crate) static COMPARISONS: Cell<usize> = const { Cell::new(0) };
+}
 
 fn add(spill: &mut Spill, run: &Model) {
     let mut writer = RunWriter::new(run.len()).unwrap();
@@ -62,6 +68,23 @@ fn the_number_of_runs_grows_with_the_logarithm_of_the_size() {
     // Three full levels, each with the runs that arrive while its oldest ones are merged.
     assert!(most <= 3 * (FAN_IN + FAN_IN / 2) + 1, "{most} runs");
     assert_eq!(spill.entries(&[], None, false).count(), 10_000);
+}
+
+#[test]
+fn a_merge_does_not_compare_all_runs_for_a_key() {
+    let comparisons_for_a_key = |key_of: fn(u32, u32) -> u32| {
+        let mut sorter = Sorter::new(usize::MAX);
+        for run in 0..64 {
+            let mut other = Sorter::new(usize::MAX);
+            (0..100).for_each(|nth| other.push(&key_of(run, nth).to_be_bytes(), &[]).unwrap());
+            sorter.absorb(other).unwrap();
+        }
+        COMPARISONS.set(0);
+        assert_eq!(sorter.finish().unwrap().count(), 6_400);
+        COMPARISONS.get() / 6_400
+    };
+    assert_eq!(comparisons_for_a_key(|run, nth| run * 100 + nth), 1);
+    assert_eq!(comparisons_for_a_key(|run, nth| nth * 64 + run), 7);
 }
 
 #[test]
