@@ -71,6 +71,7 @@ impl Replica {
             rows.put_with(Cf::Latest, key, |out| encode_version(commit_ts, value, out));
         }
         self.note_write(commit_ts);
+        self.newest_events.note_file(rows.span_of_sorted().as_ref(), commit_ts);
         let engine = &self.node.engine;
         match engine.is_worth_a_file(&rows) {
             true if has_rows(&**engine, &rows)? => {}

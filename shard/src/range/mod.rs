@@ -42,6 +42,7 @@ pub mod machine;
 mod merge;
 pub mod meta;
 pub mod metrics;
+mod newest_events;
 mod partners;
 mod reads;
 pub mod replica;

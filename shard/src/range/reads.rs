@@ -404,6 +404,12 @@ impl Replica {
         if !fits || forgotten() {
             return Ok(None);
         }
+        // A follower learns of locks only from the scan.
+        let has_no_locks = matches!(begun.leave, Leave::Lease { .. }) && begun.decided.is_empty();
+        if has_no_locks && self.newest_events.is_unchanged(span, after, &self.node.clock) {
+            let nothing = pb::ScanResponse { done: true, only_changes: true, ..Default::default() };
+            return Ok(Some(nothing));
+        }
         let (mut page, snapshot) = self.page(request, span, begun, after, None)?;
         let end = if page.done { span.end.clone() } else { page.resume.clone() };
         let covered = KeySpan::new(span.start.clone(), end);

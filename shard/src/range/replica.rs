@@ -99,6 +99,7 @@ pub struct Replica {
     pub(crate) deletes: Mutex<RecentDeletes>,
     /// The newest write that this replica has applied since the node started.
     newest_write: AtomicU64,
+    pub(super) newest_events: super::newest_events::NewestEvents,
     pub(super) unindexed: super::index_coverage::Unindexed,
     /// How often its rows were about to leave, or back; odd: they are not there.
     rows: AtomicU64,
@@ -237,6 +238,7 @@ impl Replica {
             safe_point: AtomicU64::new(state.safe_point),
             deletes: Mutex::new(RecentDeletes::new(Timestamp(state.delete_watermark))),
             newest_write: AtomicU64::new(0),
+            newest_events: super::newest_events::NewestEvents::of_stored_rows(&node.clock),
             unindexed: super::index_coverage::Unindexed::of_stored_rows(&node.clock),
             rows: AtomicU64::new(0),
             frozen: AtomicBool::new(state.frozen.is_some()),
@@ -281,8 +283,12 @@ impl Replica {
         let mut newest = Timestamp::ZERO;
         for mutation in mutations {
             match mutation {
-                Mutation::PutLatest { version, .. } => newest = newest.max(version.commit_ts),
+                Mutation::PutLatest { key, version } => {
+                    newest = newest.max(version.commit_ts);
+                    self.newest_events.note(key, version.commit_ts);
+                }
                 Mutation::RemoveLatest { key } => {
+                    self.newest_events.note(key, Timestamp(state.delete_watermark));
                     newest = newest.max(Timestamp(state.delete_watermark));
                     self.deletes.lock().add(key, Timestamp(state.delete_watermark));
                 }
@@ -302,6 +308,7 @@ impl Replica {
         self.raise_marks(state);
         *self.deletes.lock() = RecentDeletes::new(Timestamp(state.delete_watermark));
         self.unindexed.note_foreign_rows(&self.node.clock);
+        self.newest_events.note_foreign_rows(&self.node.clock);
     }
 
     /// The newest write that this replica has applied since the node started.

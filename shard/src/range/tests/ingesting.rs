@@ -110,3 +110,47 @@ async fn a_replay_stores_a_file_again_only_if_some_of_its_rows_are_gone() {
     engine.write(&clearing).unwrap();
     assert_eq!([writes_of_replay(), writes_of_replay()], [1, 0]);
 }
+
+/// The builder of an index asks this twice, after its own files have gone into the same range.
+#[tokio::test]
+async fn an_index_without_changes_is_not_scanned_for_them() {
+    let mut bench = Bench::new(None).await;
+    let rows = ingestion(&["table001idx1a", "table001idx1b"], bench.now());
+    bench.carry_out(rows).await;
+    let changes = async |bench: &Bench, after: Timestamp| {
+        let request = pb::ScanRequest {
+            start: key("table001idx1"),
+            end: key("table001idx2"),
+            read_ts: bench.now().0,
+            changed_after: after.0,
+            ..Default::default()
+        };
+        let before = bench.ranges.engine.metrics().reads;
+        let answer = bench.send(Ask::Scan(request), CALL_TIMEOUT).await;
+        let Answer::Scan(page) = answer else { panic!("{answer:?}") };
+        assert!(page.done && page.only_changes);
+        (page.rows.len(), page.deleted.len(), bench.ranges.engine.metrics().reads > before)
+    };
+    let mut after = bench.now();
+    let entries = ingestion(&["table001idx2a"], after);
+    bench.carry_out(entries).await;
+    assert_eq!(changes(&bench, after).await, (0, 0, false));
+
+    let mut deletion = bench.commit(1, "table001idx1a");
+    if let Ask::Commit(commit) = &mut deletion {
+        commit.writes[0].delete = true;
+    }
+    bench.carry_out(deletion).await;
+    assert_eq!(changes(&bench, after).await, (0, 1, true));
+    after = bench.now();
+    let update = bench.commit(2, "table001idx1b");
+    bench.carry_out(update).await;
+    assert_eq!(changes(&bench, after).await, (1, 0, true));
+    after = bench.now();
+    let file = ingestion(&["table001idx1c"], after);
+    bench.carry_out(file).await;
+    assert_eq!(changes(&bench, after).await, (1, 0, true));
+    assert_eq!(changes(&bench, bench.now()).await, (0, 0, false));
+    bench.replica.note_foreign_rows(&first_state());
+    assert_eq!(changes(&bench, bench.now()).await, (0, 0, true));
+}
