@@ -151,7 +151,9 @@ impl ReadSet {
     /// Whether the key was read, or lies between keys that were.
     pub fn may_hold(&self, key: &Bytes) -> bool {
         let mut before = self.spans.range::<[u8], _>((Unbounded, Included(&key[..])));
-        self.keys.contains(key) || before.next_back().is_some_and(|(_, end)| key < end)
+        // The ascending keys of a load lie above all that were read singly.
+        before.next_back().is_some_and(|(_, end)| key < end)
+            || self.keys.last().is_some_and(|last| key <= last) && self.keys.contains(key)
     }
 
     /// The checks that show everything unchanged since `read_at`.

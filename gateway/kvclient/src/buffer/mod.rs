@@ -5,15 +5,16 @@
 //! when it grows large (rule B3).
 
 mod history;
+mod in_memory;
 mod reading;
 mod spilled;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 pub use history::KeyHistory;
+use in_memory::InMemory;
 use quorate_catalog::kv::{CommandId, WriteOp};
 use quorate_proto::{Timestamp, pb};
 use quorate_types::error::SqlResult;
@@ -54,7 +55,7 @@ struct Buffered {
 #[derive(Debug, Default)]
 pub struct WriteBuffer {
     /// The writes since the last spill.
-    writes: BTreeMap<Bytes, Buffered>,
+    writes: InMemory,
     spilled: Spilled,
     command: CommandId,
     /// The command of the last write, which may have been rolled back.
@@ -135,19 +136,22 @@ impl WriteBuffer {
         }
         let version = Version { command: self.command, value };
         self.bytes += version.cost();
-        let mut known = match self.writes.entry(key) {
+        let mut first = |key: &Bytes, last| {
+            self.bytes += 2 * key.len();
+            if !self.marks.is_empty() {
+                self.log.push(key.clone());
+            }
+            Buffered { last, earlier: Vec::new(), must_be_absent, read_at }
+        };
+        if self.writes.continues_with(&key) {
+            let buffered = first(&key, version);
+            return self.writes.append(key, buffered);
+        }
+        let mut known = match self.writes.tree_for(&key).entry(key) {
             Entry::Occupied(known) => known,
             Entry::Vacant(new) => {
-                self.bytes += 2 * new.key().len();
-                if !self.marks.is_empty() {
-                    self.log.push(new.key().clone());
-                }
-                new.insert(Buffered {
-                    last: version,
-                    earlier: Vec::new(),
-                    must_be_absent,
-                    read_at,
-                });
+                let buffered = first(new.key(), version);
+                new.insert(buffered);
                 return;
             }
         };
@@ -214,7 +218,7 @@ impl WriteBuffer {
                     buffered.last = before;
                 } else {
                     self.bytes -= 2 * key.len();
-                    self.writes.remove(&key);
+                    self.writes.tree_for(&key).remove(&key);
                 }
             }
         }

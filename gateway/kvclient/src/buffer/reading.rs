@@ -1,7 +1,6 @@
 //! Reads a transaction's writes, from memory and from disk, and lays them over stored rows.
 
 use std::cmp::Ordering;
-use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_catalog::kv::{CommandId, Span};
@@ -79,8 +78,7 @@ impl Written<'_> {
     /// The writes in a span, in the order of a scan.
     fn within(&self, span: &Span, reverse: bool) -> impl Iterator<Item = SqlResult<Write>> {
         let end = if span.is_empty() { &span.start } else { &span.end };
-        let bounds = (Bound::Included(span.start.as_ref()), Bound::Excluded(end.as_ref()));
-        let mut recent = self.buffer.writes.range::<[u8], _>(bounds);
+        let mut recent = self.buffer.writes.between(&span.start, end);
         let recent =
             std::iter::from_fn(move || if reverse { recent.next_back() } else { recent.next() })
                 .filter_map(|(key, buffered)| Some(Ok((key.clone(), self.value(buffered)?))));

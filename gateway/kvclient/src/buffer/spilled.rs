@@ -4,7 +4,6 @@
 //! The record of a version is its command and its read timestamp, 8 bytes each, a byte of flags,
 //! the length of its value in 4 bytes, and the value.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -14,6 +13,7 @@ use quorate_spill::{Entries, RunWriter, Spill};
 use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::SqlResult;
 
+use super::in_memory::InMemory;
 use super::{Buffered, Version};
 
 const DELETES: u8 = 1;
@@ -59,9 +59,9 @@ impl Spilled {
     }
 
     /// Writes a run. `newest` is the current command.
-    pub fn add(&mut self, writes: &BTreeMap<Bytes, Buffered>, newest: CommandId) -> SqlResult<()> {
+    pub fn add(&mut self, writes: &InMemory, newest: CommandId) -> SqlResult<()> {
         let (mut run, mut records) = (RunWriter::new(writes.len())?, Vec::new());
-        for (key, buffered) in writes {
+        for (key, buffered) in writes.iter() {
             records.clear();
             for Version { command, value } in buffered.earlier.iter().chain([&buffered.last]) {
                 let bytes = value.as_deref().unwrap_or_default();

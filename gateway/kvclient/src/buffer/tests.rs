@@ -159,6 +159,24 @@ fn an_overlay_stops_when_it_has_enough_rows() {
     assert_eq!((rows.len(), &rows[1].0[..], is_cut), (2, &b"c"[..], true));
 }
 
+#[test]
+fn ascending_keys_enter_no_tree() {
+    let mut buffer = WriteBuffer::default();
+    let key = |number: u32| number.to_be_bytes().to_vec();
+    let statement = buffer.mark();
+    (1..=1_000).for_each(|number| buffer.add(WriteOp::insert(key(2 * number), ""), ts(1)));
+    buffer.add(WriteOp::insert(key(1), ""), ts(1));
+    buffer.release(statement);
+    assert_eq!(buffer.writes.keys_in_tree(), 2);
+    assert_eq!(buffer.written().get(&key(500)).unwrap(), Some(Some(Bytes::new())));
+    assert_eq!(buffer.written().get(&key(501)).unwrap(), None);
+    let last = buffer.written().last_key(&Span::new(key(0), key(10))).unwrap();
+    assert_eq!(last, Some(key(8).into()));
+    buffer.add(WriteOp::insert(key(501), ""), ts(1));
+    assert_eq!(buffer.writes.keys_in_tree(), 1_002);
+    assert!(buffer.to_writes().is_sorted_by(|one, next| one.key < next.key));
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Write(u8, Option<u8>, bool),
