@@ -260,7 +260,7 @@ fn transfer_hands_over_without_the_wait() {
     let handle = cluster.nodes[&old].handle();
     cluster.drive(async move { handle.transfer(RANGE, NodeId(to)).await }).unwrap();
     let gap = cluster.wait("the other serves", |c| c.nodes[&to].serves(RANGE));
-    assert!(gap < Duration::from_millis(300), "{gap:?}");
+    assert!(gap < TICK, "{gap:?}");
     let serving = cluster.nodes[&to].seen(RANGE, |seen| *seen.roles.last().unwrap());
     let RoleEvent::Serving { max_read_ts, propose_after, handed_over: Some(given), .. } = serving
     else {
@@ -576,7 +576,7 @@ fn split_right_half_serves_at_once_where_the_left_leads() {
     let right = RangeId(3);
     cluster.propose(leader, RANGE, "split:m:3:301,302,303").unwrap();
     let gap = cluster.wait("the right half serves", |c| c.leader(right).is_some());
-    assert!(gap < Duration::from_millis(300), "{gap:?}");
+    assert!(gap < TICK, "{gap:?}");
     assert_eq!(cluster.leader(right), Some(leader));
     let serving = cluster.nodes[&leader].seen(right, |seen| *seen.roles.last().unwrap());
     assert!(matches!(serving, RoleEvent::Serving { max_read_ts: Timestamp(77), .. }));
