@@ -26,5 +26,6 @@ async fn generated_transactions_leave_equal_subscribers() {
     let Report { compared, stopped, refused, differences } = report;
     println!("{compared} compared, {stopped} stopped the reference, refused: {refused:?}");
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
-    assert!(refused.is_empty());
+    // Other seeds draw the one refusal of docs/replication.md in a few thousand transactions.
+    assert!(refused.keys().all(|message| message.contains("partly published")), "{refused:?}");
 }
