@@ -389,10 +389,9 @@ impl Group {
             RaftMetrics::inc(&node.metrics.elections_won);
             tracing::info!(range = %self.range, term, "won an election");
             self.rounds.new_term();
-            if self.handover.is_some() {
-                // It may be spared the wait, and then lacks only the answers to its first round.
-                self.raw.ping();
-            }
+            // A leader that is spared the wait lacks only the answers to its first round. It may
+            // apply the hand-over after its election.
+            self.raw.ping();
             self.lead = Some(Lead {
                 term,
                 won_at: now,
