@@ -26,6 +26,5 @@ async fn generated_transactions_leave_equal_subscribers() {
     let Report { compared, stopped, refused, differences } = report;
     println!("{compared} compared, {stopped} stopped the reference, refused: {refused:?}");
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
-    // Other seeds draw the one refusal of docs/replication.md in a few thousand transactions.
-    assert!(refused.keys().all(|message| message.contains("partly published")), "{refused:?}");
+    assert!(refused.is_empty(), "{refused:?}");
 }
