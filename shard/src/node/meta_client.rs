@@ -392,6 +392,7 @@ impl Node {
         deadline: Instant,
     ) -> Result<Answer, pb::RangeError> {
         let reporter = request.node.as_ref().map_or(0, |node| node.node_id);
+        self.moves.lock().add_past(request.past_moves);
         if let Some(node) = request.node.filter(|node| node.node_id != 0) {
             let full_at = request.disk_full.then(|| self.ranges.clock.monotonic());
             self.moves.lock().record_report(NodeId(node.node_id), &request.sizes, full_at);

@@ -2,9 +2,10 @@
 //! from the leaders of the ranges, and records their outcomes.
 //!
 //! Its state beyond the meta range's rows (sizes, full disks, past moves) is not replicated: a new
-//! leader starts without it, and all nodes report theirs again within seconds. An interrupted move
-//! is detected from the range's replicas and completed.
+//! leader starts without it, and all nodes report theirs again within seconds, a former leader also
+//! its past moves. An interrupted move is detected from the range's replicas and completed.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,6 +82,23 @@ impl Moves {
         } else {
             self.full.remove(&node);
         }
+    }
+
+    /// Removes the past moves, which go to the next leader of the meta range.
+    pub fn take_past(&mut self) -> Vec<pb::RangeMove> {
+        std::mem::take(&mut self.past).into()
+    }
+
+    /// Adds the past moves of a former leader. A report that timed out may bring them twice.
+    pub fn add_past(&mut self, moves: Vec<pb::RangeMove>) {
+        if moves.is_empty() {
+            return;
+        }
+        let mut all = Vec::from_iter(self.past.drain(..).chain(moves));
+        all.sort_by_key(|moved| (Reverse(moved.began), moved.range_id));
+        all.dedup();
+        all.truncate(MOVED_REMEMBERED);
+        self.past = all.into();
     }
 
     /// The load of each node. It is summed up again only after a change.

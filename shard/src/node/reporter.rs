@@ -111,7 +111,11 @@ impl Node {
     }
 
     /// Sends a report. Returns the digest if it was accepted.
-    async fn report(&self, request: pb::ReportRequest) -> Option<u64> {
+    async fn report(&self, mut request: pb::ReportRequest) -> Option<u64> {
+        if self.meta_leader_here().is_none() {
+            request.past_moves = self.moves.lock().take_past();
+        }
+        let past_moves = request.past_moves.clone();
         let ranges = request.routes.len().max(request.sizes.len()) as u64;
         self.ranges.metrics.ranges_reported.fetch_add(ranges, std::sync::atomic::Ordering::Relaxed);
         match self.at_meta(Ask::Report(request), false, Instant::now() + STEP_TIMEOUT).await {
@@ -125,6 +129,7 @@ impl Node {
             Ok(_) => None,
             Err(error) => {
                 tracing::debug!(node = %self.id(), why = error.message, "a report was not taken");
+                self.moves.lock().add_past(past_moves);
                 // Do not retry at once: the cause may affect all nodes.
                 self.events.routes.notify_one();
                 tokio::time::sleep(META_RETRY).await;

@@ -61,6 +61,43 @@ impl Cluster {
         })
         .await;
     }
+
+    async fn finished_moves(&self) -> Option<Vec<pb::RangeMove>> {
+        let mut call = self.make_call(Vec::new());
+        let request = node_request::Body::Moves(pb::MovesRequest::default());
+        call.node = Some(pb::NodeRequest { body: Some(request) });
+        let node_response::Body::Moves(mut answer) = self.call(self.any(), call).await.node?.body?
+        else {
+            return None;
+        };
+        answer.moves.retain(|moved| moved.state() == pb::range_move::State::Done);
+        Some(answer.moves)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_leader_of_the_meta_range_lists_the_past_moves() {
+    let cluster = Cluster::start(3).await;
+    cluster.set_moves(pb::moves_request::Pause::Pause).await;
+    let before = until("the first replicas are listed", || async {
+        cluster.finished_moves().await.filter(|moves| !moves.is_empty())
+    })
+    .await;
+    let former = cluster.serving(META_RANGE).await;
+    let next = cluster.live().find(|node| node.id() != former.id()).expect("three nodes").id();
+    until("another node leads", || async {
+        former.move_lead(META_RANGE, next).await;
+        (cluster.leader_of(META_RANGE)?.id() == next).then_some(())
+    })
+    .await;
+    until("it lists each of them once", || async {
+        let after = cluster.finished_moves().await?;
+        let count = |moved| after.iter().filter(|listed| *listed == moved).count();
+        before.iter().all(|moved| count(moved) == 1).then_some(())
+    })
+    .await;
+    drop(former);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
