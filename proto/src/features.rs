@@ -117,6 +117,8 @@ features! {
     ColumnNumbers = 38, "the numbers of dropped columns";
     DatabaseLimits = 38, "the CONNECTION LIMIT of a database";
     OrderedChanges = 39, "the order of a transaction's changes in the stream";
+    BuiltFiles = 40, "log entries that carry a sorted file";
+    SlicedEntries = 40, "large log entries that travel beside their message";
 }
 
 /// The format of the first release.

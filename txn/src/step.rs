@@ -85,6 +85,8 @@ pub enum Input {
 pub enum GatewayTask {
     /// Read the next writes of one index, in the order of their keys.
     NextPart,
+    /// Read the writes of a [`GatewayResult::Span`], which cannot be reserved as a whole.
+    ReadSpan(CallId, KeySpan),
     /// Read the checks of the first rows in a span that the transaction references.
     ReadParents(KeySpan),
     /// Pack the rows that are written in a span. The spans ascend.
@@ -108,6 +110,15 @@ pub enum GatewayTask {
 pub enum GatewayResult {
     /// The next part, which is not empty.
     Part(Vec<pb::Write>),
+    /// The next part has rows of one index and is worth a reservation. It was not read.
+    Span {
+        /// Its first and its last key, with the earliest read.
+        bounds: Vec<pb::Write>,
+        /// The size of its rows.
+        bytes: usize,
+    },
+    /// The writes of such a span.
+    Writes(CallId, Vec<pb::Write>),
     /// The parts have ended.
     NoMoreParts {
         /// The checks that are left, except those of referenced rows.

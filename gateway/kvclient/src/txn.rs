@@ -13,6 +13,7 @@ mod reuse;
 mod sharing;
 mod together;
 mod unique_keys;
+mod writing;
 
 use std::fmt;
 use std::sync::Arc;

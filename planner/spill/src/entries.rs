@@ -88,6 +88,12 @@ impl Entries {
         }
     }
 
+    /// A new reader of the same runs, for the keys from `start` up to `end`.
+    pub fn within(&self, start: &[u8], end: Option<&[u8]>) -> Self {
+        let runs = self.unopened.iter().chain(self.cursors.iter().map(|cursor| &cursor.run));
+        Self::new(runs, start, end, self.reverse)
+    }
+
     fn open(&mut self) -> SqlResult<()> {
         for run in std::mem::take(&mut self.unopened) {
             let bound = if self.reverse { self.end.as_deref() } else { Some(&self.start[..]) };

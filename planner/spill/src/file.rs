@@ -22,7 +22,7 @@ pub(crate) fn create() -> SqlResult<File> {
 }
 
 /// Where a block is.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Extent {
     offset: u64,
     pub len: usize,

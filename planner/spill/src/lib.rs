@@ -5,7 +5,8 @@
 //!
 //! Runs are merged eight at a time, so a look-up visits a few dozen of them at most. Each added run
 //! pays for a bounded piece of that work, so no call takes long. The memory is about two bytes for
-//! each key: a Bloom filter, and the first key of each block.
+//! each key: a Bloom filter, and the first key of each block. Runs that follow each other are joined
+//! instead, so ascending keys are written once.
 //!
 //! A [`Fifo`] keeps records in the order of their arrival instead.
 //!
@@ -78,6 +79,15 @@ impl Spill {
         self.bytes
     }
 
+    /// Begins the next run, which has about so many keys from `first_key` on.
+    ///
+    /// # Errors
+    /// `53100` or `58030` if no file can be created.
+    pub fn writer(&self, keys: usize, first_key: &[u8]) -> SqlResult<RunWriter> {
+        let newest = self.runs.last().map(|(_, run)| &**run);
+        RunWriter::new(keys, newest.filter(|run| run.is_below(first_key)))
+    }
+
     /// Adds a run.
     ///
     /// # Errors
@@ -94,11 +104,26 @@ impl Spill {
         Ok(())
     }
 
+    /// The oldest runs of a full level as one, with their place, if they need no merge.
+    fn next_join(&self) -> Option<(usize, (u32, Arc<Run>))> {
+        let mut full = self.runs.chunk_by(|a, b| a.0 == b.0).filter(|runs| runs.len() >= FAN_IN);
+        full.find_map(|runs| {
+            let level = runs[0].0;
+            self.merges.iter().all(|merge| merge.level != level).then_some(())?;
+            let oldest = Vec::from_iter(runs[..FAN_IN].iter().map(|(_, run)| &**run));
+            let first = self.runs.partition_point(|(other, _)| *other > level);
+            Some((first, (level + 1, Arc::new(Run::joined(&oldest, FAN_IN)?))))
+        })
+    }
+
     fn advance_merges(&mut self, budget: u64) -> SqlResult<()> {
+        while let Some((first, joined)) = self.next_join() {
+            self.runs.splice(first..first + FAN_IN, [joined]);
+        }
         for runs in self.runs.chunk_by(|a, b| a.0 == b.0).filter(|runs| runs.len() >= FAN_IN) {
             let (level, runs) = (runs[0].0, runs[..FAN_IN].iter().map(|(_, run)| run));
             if self.merges.iter().all(|merge| merge.level != level) {
-                let output = RunWriter::new(runs.clone().map(|run| run.keys()).sum())?;
+                let output = RunWriter::new(runs.clone().map(|run| run.keys()).sum(), None)?;
                 self.merges.push(Merge {
                     level,
                     inputs: Entries::new(runs, &[], None, false),

@@ -1,10 +1,12 @@
-//! A run: one file of ascending keys with their records, in blocks with checksums.
+//! A run: ascending keys with their records, in blocks with checksums. Runs that follow each other
+//! share a file, and are joined without a copy.
 //!
 //! An entry is the length of its key and that of its records, 4 bytes each, and then both.
 
 use std::fs::File;
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use foldhash::quality::FixedState;
@@ -70,14 +72,28 @@ impl Block {
     }
 }
 
+/// A file that gets the blocks of one or more runs.
 #[derive(Debug)]
-pub(crate) struct Run {
+struct Shared {
     file: File,
+    length: AtomicU64,
+}
+
+/// The blocks that one writer has added.
+#[derive(Debug, Clone)]
+struct Segment {
+    first_block: usize,
+    shared: Arc<Shared>,
+    filter: Arc<[u64]>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Run {
+    segments: Vec<Segment>,
     /// The first key of each block, and where the block is.
     first_keys: Vec<Box<[u8]>>,
     extents: Vec<Extent>,
     last_key: Vec<u8>,
-    filter: Vec<u64>,
     keys: usize,
     bytes: u64,
     /// The block that was read last, with its number.
@@ -85,6 +101,38 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// One run of several that follow each other, unless they lie in more than so many files.
+    pub fn joined(runs: &[&Self], files_max: usize) -> Option<Self> {
+        let segments = || runs.iter().flat_map(|run| &run.segments);
+        let pairs = segments().zip(segments().skip(1));
+        let other_files = pairs.filter(|(a, b)| !Arc::ptr_eq(&a.shared, &b.shared)).count();
+        let follow = |a: &&Self, b: &&Self| b.first_keys.first().is_some_and(|key| a.is_below(key));
+        (other_files < files_max && runs.is_sorted_by(follow)).then_some(())?;
+        let mut all = Self::default();
+        for run in runs {
+            let moved = |segment: &Segment| Segment {
+                first_block: all.extents.len() + segment.first_block,
+                ..segment.clone()
+            };
+            all.segments.extend(run.segments.iter().map(moved));
+            all.first_keys.extend_from_slice(&run.first_keys);
+            all.extents.extend_from_slice(&run.extents);
+            all.last_key.clone_from(&run.last_key);
+            all.keys += run.keys;
+            all.bytes += run.bytes;
+        }
+        Some(all)
+    }
+
+    /// Whether the run has keys, and all are below one.
+    pub fn is_below(&self, key: &[u8]) -> bool {
+        self.keys > 0 && &self.last_key[..] < key
+    }
+
+    fn segment_of(&self, block: usize) -> &Segment {
+        &self.segments[self.segments.partition_point(|segment| segment.first_block <= block) - 1]
+    }
+
     pub fn keys(&self) -> usize {
         self.keys
     }
@@ -113,7 +161,8 @@ impl Run {
             return Ok(Arc::clone(block));
         }
         let extent = &self.extents[number];
-        let block = Arc::new(Block::parse(extent.read(&self.file)?).ok_or_else(file::damaged)?);
+        let data = extent.read(&self.segment_of(number).shared.file)?;
+        let block = Arc::new(Block::parse(data).ok_or_else(file::damaged)?);
         // A block with one huge row is not worth keeping.
         *recent = (extent.len <= 4 * BLOCK_BYTES).then(|| (number, Arc::clone(&block)));
         Ok(block)
@@ -121,9 +170,14 @@ impl Run {
 
     /// Appends the records of a key that the run [spans](Self::spans).
     pub fn read(&self, key: &[u8], hash: u64, records: &mut Vec<u8>) -> SqlResult<()> {
-        let (word, bits) = filter_bits(hash, self.filter.len());
-        if self.filter[word] & bits == bits {
-            let block = self.block(self.blocks_upto(key) - 1)?;
+        let number = || self.blocks_upto(key) - 1;
+        let Segment { filter, .. } = match &self.segments[..] {
+            [only] => only,
+            _ => self.segment_of(number()),
+        };
+        let (word, bits) = filter_bits(hash, filter.len());
+        if filter[word] & bits == bits {
+            let block = self.block(number())?;
             let place = block.below(key);
             if place < block.len() && block.key(place) == key {
                 records.extend_from_slice(&block.entry(place).1);
@@ -134,7 +188,7 @@ impl Run {
 
     #[cfg(test)]
     pub fn file(&self) -> &File {
-        &self.file
+        &self.segments[0].shared.file
     }
 }
 
@@ -142,26 +196,20 @@ impl Run {
 #[derive(Debug)]
 pub struct RunWriter {
     run: Run,
+    shared: Arc<Shared>,
+    filter: Vec<u64>,
     block: Vec<u8>,
 }
 
 impl RunWriter {
-    /// Begins a run of about so many keys.
-    ///
-    /// # Errors
-    /// `53100` or `58030` if no file can be created.
-    pub fn new(keys: usize) -> SqlResult<Self> {
-        let run = Run {
-            file: file::create()?,
-            first_keys: Vec::new(),
-            extents: Vec::new(),
-            last_key: Vec::new(),
-            filter: vec![0; keys / KEYS_PER_WORD + 1],
-            keys: 0,
-            bytes: 0,
-            recent: Mutex::default(),
+    /// Begins a run of about so many keys, in the file of an earlier run or in a new one.
+    pub(crate) fn new(keys: usize, earlier: Option<&Run>) -> SqlResult<Self> {
+        let shared = match earlier.and_then(|run| run.segments.last()) {
+            Some(segment) => Arc::clone(&segment.shared),
+            None => Arc::new(Shared { file: file::create()?, length: AtomicU64::new(0) }),
         };
-        Ok(Self { run, block: Vec::new() })
+        let filter = vec![0; keys / KEYS_PER_WORD + 1];
+        Ok(Self { run: Run::default(), shared, filter, block: Vec::new() })
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -189,25 +237,28 @@ impl RunWriter {
         }
         self.block.extend_from_slice(key);
         self.block.extend_from_slice(records);
-        let (word, bits) = filter_bits(hash(key), run.filter.len());
-        run.filter[word] |= bits;
+        let (word, bits) = filter_bits(hash(key), self.filter.len());
+        self.filter[word] |= bits;
         key.clone_into(&mut run.last_key);
         run.keys += 1;
         if self.block.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
     }
 
     fn end_block(&mut self) -> SqlResult<()> {
-        let Self { run, block } = self;
+        let Self { run, shared, block, .. } = self;
         if block.is_empty() {
             return Ok(());
         }
-        run.extents.push(Extent::write(&run.file, run.bytes, block)?);
+        let offset = shared.length.fetch_add(block.len() as u64, Ordering::Relaxed);
+        run.extents.push(Extent::write(&shared.file, offset, block)?);
         run.bytes += block.len() as u64;
         block.clear();
         Ok(())
     }
 
     pub(crate) fn finish(mut self) -> SqlResult<Run> {
-        self.end_block().map(|()| self.run)
+        self.end_block()?;
+        let segment = Segment { first_block: 0, shared: self.shared, filter: self.filter.into() };
+        Ok(Run { segments: vec![segment], ..self.run })
     }
 }

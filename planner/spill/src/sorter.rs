@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::error::SqlResult;
 
-use crate::{Entries, RunWriter, Spill};
+use crate::{Entries, Spill};
 
 /// A row in memory.
 #[derive(Debug, Clone, Copy)]
@@ -98,7 +98,7 @@ impl Sorter {
         }
         self.sort();
         let data = &self.data;
-        let mut run = RunWriter::new(self.places.len())?;
+        let mut run = self.spill.writer(self.places.len(), self.places[0].key(data))?;
         for same in self.places.chunk_by(|a, b| a.prefix == b.prefix && a.key(data) == b.key(data))
         {
             match same {

@@ -18,7 +18,8 @@ thread_local! {
 }
 
 fn add(spill: &mut Spill, run: &Model) {
-    let mut writer = RunWriter::new(run.len()).unwrap();
+    let first_key = run.keys().next().cloned().unwrap_or_default();
+    let mut writer = spill.writer(run.len(), &first_key).unwrap();
     run.iter().for_each(|(key, records)| writer.push(key, records).unwrap());
     spill.add(writer).unwrap();
 }
@@ -85,6 +86,23 @@ fn a_merge_does_not_compare_all_runs_for_a_key() {
     };
     assert_eq!(comparisons_for_a_key(|run, nth| run * 100 + nth), 1);
     assert_eq!(comparisons_for_a_key(|run, nth| nth * 64 + run), 7);
+}
+
+#[test]
+fn ascending_runs_are_written_once_into_one_file() {
+    let mut spill = Spill::default();
+    let key = |number: u32| number.to_be_bytes().to_vec();
+    for run in 0..600 {
+        add(&mut spill, &(0..10).map(|nth| (key(20 * run + 2 * nth), key(run))).collect());
+    }
+    assert!(spill.runs.len() < 3 * FAN_IN);
+    assert!(spill.runs().all(|run| run.file().metadata().unwrap().len() == spill.bytes()));
+    for number in 0..12_000 {
+        let expected = if number % 2 == 0 { key(number / 20) } else { Vec::new() };
+        assert_eq!(spill.get(&key(number)).unwrap(), expected);
+    }
+    let found = spill.entries(&[], None, false).within(&key(101), Some(&key(9_000)));
+    assert!(found.map(|entry| entry.unwrap().0).eq((102..9_000).step_by(2).map(key)));
 }
 
 #[test]

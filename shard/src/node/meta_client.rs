@@ -21,6 +21,8 @@ use crate::range::{Cluster, META_RANGE, Replica, errors, format_of, meta};
 
 /// How long one node may take over a forwarded request before the next is asked.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
+/// In a simulation, long work takes this time, so that other things happen meanwhile.
+const SIMULATED_WORK: Duration = Duration::from_millis(20);
 
 #[async_trait]
 impl Cluster for Node {
@@ -58,6 +60,13 @@ impl Cluster for Node {
             Some(Err(error)) => Err(errors::unavailable(error.to_string())),
             None => Err(errors::unavailable("the flush panicked")),
         }
+    }
+
+    async fn compute(&self, work: Box<dyn FnOnce() + Send>) {
+        if self.config.workers_as_tasks {
+            tokio::time::sleep(SIMULATED_WORK).await;
+        }
+        runtime::blocking(self.config.workers_as_tasks, work).await;
     }
 
     fn safe_point_max(&self, span: &KeySpan) -> Timestamp {

@@ -648,6 +648,7 @@ impl Group {
             end: descriptor.map(|d| d.end.clone()).unwrap_or_default(),
             message: message.into(),
             tombstone: false,
+            entry_data: Vec::new(),
         };
         Some((node, envelope))
     }

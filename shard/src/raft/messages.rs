@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use protobuf::{Message as _, ProtobufResult};
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
 use raft::eraftpb::{Message, MessageType};
 
 use super::config::*;
+use super::encoding::parse;
 use super::group::{Arrived, Group, HeartbeatNote};
 use super::handle::Input;
 use super::shared::RaftMetrics;
@@ -19,9 +19,6 @@ use super::storage::GroupLog;
 use super::worker::Worker;
 use crate::engine::KeySpan;
 use crate::transport::{SnapshotFile, remove_files};
-
-/// A message of this size takes most of its frame.
-const SLICED_BYTES_MIN: usize = FRAME_BYTES_MAX / 2;
 
 /// An incoming message, its envelope checked.
 struct Incoming {
@@ -60,7 +57,7 @@ impl Worker {
             self.on_tombstone(&envelope, to.peer_id, now);
             return Ok(());
         }
-        let Ok(message) = parse(&envelope.message) else { return Err(files) };
+        let Some(message) = parse(&envelope) else { return Err(files) };
         if message.to != to.peer_id || message.from != from.peer_id {
             return Err(files);
         }
@@ -338,15 +335,6 @@ impl Worker {
     }
 }
 
-/// The entries of a large message are slices of its frame. Those of a small one are copied, because
-/// the cache of the log would otherwise keep whole frames for a few bytes each.
-fn parse(encoded: &Bytes) -> ProtobufResult<Message> {
-    match encoded.len() >= SLICED_BYTES_MIN {
-        true => Message::parse_from_carllerche_bytes(encoded),
-        false => Message::parse_from_bytes(encoded),
-    }
-}
-
 /// Message types that may come from another node. Proposals and requests to a leader on behalf of
 /// others are never accepted (rule L4); a snapshot only with its files.
 fn acceptable(kind: MessageType, with_files: bool) -> bool {
@@ -376,19 +364,6 @@ fn acceptable(kind: MessageType, with_files: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_large_entry_stays_in_its_frame() {
-        let is_sliced = |bytes: usize| {
-            let entry = raft::eraftpb::Entry { data: vec![7; bytes].into(), ..Default::default() };
-            let sent = Message { entries: vec![entry].into(), ..Default::default() };
-            let encoded = Bytes::from(sent.write_to_bytes().expect("it has no required fields"));
-            let received = parse(&encoded).expect("it is whole");
-            assert!(received == sent);
-            encoded.as_ptr_range().contains(&received.entries[0].data.as_ptr())
-        };
-        assert_eq!([100, SLICED_BYTES_MIN].map(is_sliced), [false, true]);
-    }
 
     /// L4: nothing that runs on behalf of another node's request comes in by a Raft message.
     #[test]

@@ -18,6 +18,7 @@ use rand::rngs::StdRng;
 use super::appends;
 use super::apply::Committed;
 use super::config::*;
+use super::encoding::take_entry_data;
 use super::group::{Group, HeartbeatNote};
 use super::handle::{Input, NodeShared};
 use super::held::Proposal;
@@ -428,8 +429,10 @@ impl Worker {
                 }
                 _ => {}
             }
+            let entry_data = take_entry_data(&mut message, group.state.format);
             let Ok(bytes) = message.write_to_bytes() else { continue };
             let Some((node, envelope)) = group.envelope(message.to, bytes) else { continue };
+            let envelope = pb::RaftMessage { entry_data, ..envelope };
             match message.get_msg_type() {
                 MessageType::MsgAppend if group.is_spare(message.to) => {
                     self.outbox.push_for_later(node, envelope);

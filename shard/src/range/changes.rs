@@ -7,15 +7,15 @@ use quorate_proto::{Timestamp, pb};
 use quorate_txn::apply::Mutation;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::leader::{ReadSet, Window};
-use quorate_txn::sorted_rows::Rows;
+use quorate_txn::sorted_rows::{self, Rows};
 
 use super::config::SCAN_BYTES_MAX;
-use super::errors;
 use super::metrics::RangeMetrics;
 use super::reads::{Begun, By, Tried};
 use super::replica::{Ranges, Replica};
 use super::requests::Attempt;
-use crate::engine::{Batch, KeySpan};
+use super::{built_files, errors};
+use crate::engine::{Batch, EngineError, KeySpan};
 use crate::mvcc::change_index::{self, Sides};
 use crate::mvcc::{self, ChangeSource};
 
@@ -58,16 +58,29 @@ impl Replica {
         }
     }
 
-    /// The same for the rows of a file.
-    pub(crate) fn index_file(&self, command: &pb::IngestCommand, batch: &mut Batch) {
+    /// Stores the rows of an ingestion, and does the same for them. Returns their size.
+    pub(crate) fn ingest_and_index(
+        &self,
+        command: &pb::IngestCommand,
+        batch: &mut Batch,
+    ) -> Result<u64, EngineError> {
         let ts = Timestamp(command.commit_ts);
         if !self.node.change_index.is_on.load(Ordering::Relaxed) {
-            return self.unindexed.note(ts);
+            self.unindexed.note(ts);
+            return self.apply_ingest(command);
         }
-        let keys = Rows(&command.rows).map(|(key, _)| key);
+        let bytes = self.apply_ingest(command)?;
+        let mut of_file = Vec::new();
+        if let Some(file) = &command.file {
+            built_files::stored_keys(&*self.node.engine, (file, ts), |key| {
+                sorted_rows::push(&mut of_file, key, &[]);
+            })?;
+        }
+        let keys = Rows(&command.rows).chain(Rows(&of_file)).map(|(key, _)| key);
         let keys = keys.filter(|key| Sides::NEW.are_streamed(key));
         let events = Vec::from_iter(keys.map(|key| (ts, key, Sides::NEW)));
         change_index::add_events(self.range, &events, batch);
+        Ok(bytes)
     }
 
     /// A page of changes. It is a read at `upto`, so no later commit lands at or below that.

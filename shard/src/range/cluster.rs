@@ -26,6 +26,9 @@ pub trait Cluster: Send + Sync {
     /// Makes the rows of this node durable.
     async fn flush(&self) -> Result<(), pb::RangeError>;
 
+    /// Runs long work beside the threads of the runtime and of Raft.
+    async fn compute(&self, work: Box<dyn FnOnce() + Send>);
+
     /// The timestamp up to which old versions of these keys may be dropped now.
     fn safe_point_max(&self, span: &KeySpan) -> Timestamp;
 }

@@ -33,6 +33,18 @@ fn has_rows(engine: &dyn Engine, rows: &Batch) -> Result<bool, EngineError> {
     Ok(true)
 }
 
+/// The rows of a command as they are stored, and what they add to the size of their range.
+pub(super) fn versions_of(command: &pb::IngestCommand) -> (Batch, u64) {
+    let commit_ts = Timestamp(command.commit_ts);
+    let mut rows = Batch::with_capacity(command.rows.len() / 4 * 5);
+    let mut bytes = 0;
+    for (key, value) in Rows(&command.rows) {
+        bytes += (key.len() + value.len()) as u64;
+        rows.put_with(Cf::Latest, key, |out| encode_version(commit_ts, value, out));
+    }
+    (rows, bytes)
+}
+
 impl Replica {
     pub(super) async fn ingest(
         self: &Arc<Self>,
@@ -64,12 +76,10 @@ impl Replica {
     /// crash they may be there already, and a second file would go to level 0. Returns their size.
     pub(super) fn apply_ingest(&self, command: &pb::IngestCommand) -> Result<u64, EngineError> {
         let commit_ts = Timestamp(command.commit_ts);
-        let mut rows = Batch::with_capacity(command.rows.len() / 4 * 5);
-        let mut bytes = 0;
-        for (key, value) in Rows(&command.rows) {
-            bytes += (key.len() + value.len()) as u64;
-            rows.put_with(Cf::Latest, key, |out| encode_version(commit_ts, value, out));
+        if let Some(file) = &command.file {
+            return self.apply_file(file, commit_ts);
         }
+        let (rows, bytes) = versions_of(command);
         self.note_write(commit_ts);
         self.newest_events.note_file(rows.span_of_sorted().as_ref(), commit_ts);
         let engine = &self.node.engine;

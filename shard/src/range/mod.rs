@@ -21,6 +21,7 @@
 mod abandoned_txns;
 pub mod admin;
 mod behind;
+mod built_files;
 mod cached_pages;
 mod changes;
 mod charges;

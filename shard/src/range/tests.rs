@@ -120,6 +120,14 @@ impl Cluster for Around {
         Ok(())
     }
 
+    /// Takes as many turns as some entries need.
+    async fn compute(&self, work: Box<dyn FnOnce() + Send>) {
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+        work();
+    }
+
     fn safe_point_max(&self, _: &KeySpan) -> Timestamp {
         Timestamp::MAX
     }

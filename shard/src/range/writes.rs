@@ -21,6 +21,7 @@ use quorate_txn::leader::{Admission, LeaderState};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::built_files::Admitted;
 use super::errors::{self, Outcome};
 use super::replica::{Core, Replica, floors_of, format_of, span_of};
 use super::requests::{Attempt, now};
@@ -32,6 +33,8 @@ use crate::raft::Urgency;
 #[expect(clippy::large_enum_variant, reason = "made once a request and taken apart at once")]
 enum Proposed {
     Waiting(oneshot::Receiver<Answer>),
+    /// The file of an ingestion is built first.
+    Admitted(Box<Admitted>),
     Known(Attempt),
 }
 
@@ -140,21 +143,22 @@ impl Replica {
         let known = self
             .retry(deadline, || match self.try_write(epoch, touched, admit, deadline)? {
                 Proposed::Known(attempt) => Ok(attempt),
-                Proposed::Waiting(waiter) => {
-                    proposed = Some(waiter);
+                taken => {
+                    proposed = Some(taken);
                     // The answer comes from apply; this placeholder is discarded.
                     Ok(Attempt::Done(Answer::Heartbeat(pb::HeartbeatResponse {})))
                 }
             })
             .await;
         match proposed {
-            Some(waiter) => self.applied(waiter, deadline).await,
-            None => known,
+            Some(Proposed::Waiting(waiter)) => self.applied(waiter, deadline).await,
+            Some(Proposed::Admitted(file)) => Box::pin(file.replicate(deadline)).await,
+            Some(Proposed::Known(_)) | None => known,
         }
     }
 
     fn try_write(
-        &self,
+        self: &Arc<Self>,
         epoch: Option<pb::Epoch>,
         (keys, checks, is_short): Touched<'_>,
         admit: &Admit<'_>,
@@ -182,6 +186,13 @@ impl Replica {
         let mut clock = || node.clock.now();
         let admission = admit(leader, &floors, &view, &mut clock).map_err(|e| self.broken(&e))?;
         match admission {
+            Admission::Propose { ticket, body: Command::Ingest(command) }
+                if Feature::BuiltFiles.is_in(format_of(&core.state)) =>
+            {
+                let (replica, version, ticket) = (self.clone(), core.version(), Some(ticket));
+                let admitted = Admitted { replica, term, version, ticket, command };
+                Ok(Proposed::Admitted(Box::new(admitted)))
+            }
             Admission::Propose { ticket, mut body } => {
                 if let Command::Commit(pb::CommitCommand { tested_at: Some(index), .. })
                 | Command::Prepare(pb::PrepareCommand { tested_at: Some(index), .. }) = &mut body

@@ -341,6 +341,15 @@ impl Engine for SimEngine {
         self.doing("a write", |engine| engine.ingest_sorted(cf, rows))
     }
 
+    fn build_file(&self, rows: &Batch) -> Result<Bytes, EngineError> {
+        self.inner().build_file(rows)
+    }
+
+    fn ingest_file(&self, span: &KeySpan, content: &[u8]) -> Result<(), EngineError> {
+        self.count(|space| space.ingest(content.len() as u64));
+        self.doing("a write", |engine| engine.ingest_file(span, content))
+    }
+
     fn approximate_bytes(&self, span: &KeySpan) -> Result<u64, EngineError> {
         self.inner().approximate_bytes(span)
     }

@@ -51,7 +51,9 @@ impl World {
                 let count = 1 + self.rng.below(unsent.writes.len());
                 GatewayResult::Part(unsent.writes.drain(..count).collect())
             }
-            GatewayTask::PackFile(_) | GatewayTask::ReadParents(_) => panic!("it has neither"),
+            GatewayTask::PackFile(_) | GatewayTask::ReadSpan(..) | GatewayTask::ReadParents(_) => {
+                panic!("it has no files and no parents")
+            }
             GatewayTask::CheckPin { .. } => GatewayResult::Pinned,
             GatewayTask::ReadClock { above } => {
                 let observed =

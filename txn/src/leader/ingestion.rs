@@ -108,6 +108,7 @@ impl LeaderState {
             commit_ts: commit_ts.0,
             txn_id: txn.to_bytes(),
             reserved_at: reserved_at.clone(),
+            file: None,
         };
         Ok(self.propose_file(txn, span, command))
     }

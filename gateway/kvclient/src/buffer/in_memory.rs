@@ -63,7 +63,7 @@ impl InMemory {
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&Bytes, &Buffered)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&Bytes, &Buffered)> + Clone {
         self.tree.iter().chain(self.run.iter().map(|(key, buffered)| (key, buffered)))
     }
 

@@ -8,6 +8,7 @@ mod history;
 mod in_memory;
 mod reading;
 mod spilled;
+mod stretches;
 
 use std::collections::btree_map::Entry;
 use std::sync::{Arc, Weak};
@@ -21,6 +22,7 @@ use quorate_types::error::SqlResult;
 pub use reading::Written;
 use spilled::Spilled;
 pub use spilled::SpilledWrites;
+pub use stretches::Stretch;
 
 /// The memory that an entry takes besides its key and value.
 pub(super) const ENTRY_OVERHEAD: usize = 64;
@@ -174,9 +176,35 @@ impl WriteBuffer {
     /// # Errors
     /// `53100` or `58030` if the disk fails; the writes then stay in memory.
     pub fn spill(&mut self) -> SqlResult<()> {
-        self.spilled.add(&self.writes, self.command)?;
+        self.spilled.add(self.writes.iter(), self.command)?;
         (self.writes, self.log, self.bytes) = Default::default();
         self.marks.iter_mut().for_each(|mark| mark.logged = 0);
+        Ok(())
+    }
+
+    /// Whether all written keys are below one.
+    pub fn is_below(&self, key: &[u8]) -> bool {
+        &self.greatest[..] < key
+    }
+
+    /// Adds writes straight to disk, each with its read timestamp. Their keys ascend, and the
+    /// buffer [is below](Self::is_below) them.
+    ///
+    /// # Errors
+    /// `53100` or `58030` if the disk fails; none is added then.
+    pub fn adopt(&mut self, run: Vec<(WriteOp, Timestamp)>) -> SqlResult<()> {
+        let command = self.command;
+        let buffered = |(WriteOp { key, value, must_be_absent }, read_at)| {
+            let last = Version { command, value };
+            (key, Buffered { last, earlier: Vec::new(), must_be_absent, read_at })
+        };
+        let run = Vec::from_iter(run.into_iter().map(buffered));
+        let Some(((first, _), (last, _))) = run.first().zip(run.last()) else { return Ok(()) };
+        assert!(self.is_below(first), "a write in memory would hide a later one of its key");
+        self.spilled.add(run.iter().map(|(key, buffered)| (key, buffered)), command)?;
+        self.anchor.get_or_insert_with(|| Bytes::copy_from_slice(first));
+        self.greatest = Bytes::copy_from_slice(last);
+        self.last_written = command;
         Ok(())
     }
 

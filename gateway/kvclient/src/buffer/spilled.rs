@@ -5,16 +5,16 @@
 //! the length of its value in 4 bytes, and the value.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use quorate_catalog::kv::{CommandId, Span};
 use quorate_proto::{Timestamp, pb};
-use quorate_spill::{Entries, RunWriter, Spill};
+use quorate_spill::{Entries, Spill};
 use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::SqlResult;
 
-use super::in_memory::InMemory;
-use super::{Buffered, Version};
+use super::{Buffered, Stretch, Version};
 
 const DELETES: u8 = 1;
 const MUST_BE_ABSENT: u8 = 2;
@@ -28,6 +28,8 @@ pub(super) struct Spilled {
     undone: Undone,
     /// No spilled write has a later command.
     newest: CommandId,
+    /// Each key of each run is in one of them. The oldest run comes first.
+    stretches: Arc<Vec<Stretch>>,
 }
 
 /// The versions among a key's records that were not undone. The files have checksums, so the
@@ -59,9 +61,15 @@ impl Spilled {
     }
 
     /// Writes a run. `newest` is the current command.
-    pub fn add(&mut self, writes: &InMemory, newest: CommandId) -> SqlResult<()> {
-        let (mut run, mut records) = (RunWriter::new(writes.len())?, Vec::new());
-        for (key, buffered) in writes.iter() {
+    pub fn add<'a>(
+        &mut self,
+        writes: impl Iterator<Item = (&'a Bytes, &'a Buffered)> + Clone,
+        newest: CommandId,
+    ) -> SqlResult<()> {
+        let first_key = writes.clone().next().map_or(&[][..], |(key, _)| key);
+        let mut run = self.files.writer(writes.size_hint().0, first_key)?;
+        let mut records = Vec::new();
+        for (key, buffered) in writes.clone() {
             records.clear();
             for Version { command, value } in buffered.earlier.iter().chain([&buffered.last]) {
                 let bytes = value.as_deref().unwrap_or_default();
@@ -78,6 +86,7 @@ impl Spilled {
         }
         self.files.add(run)?;
         self.newest = newest;
+        Arc::make_mut(&mut self.stretches).extend(Stretch::all_of(writes, newest));
         Ok(())
     }
 
@@ -90,6 +99,9 @@ impl Spilled {
             self.undone.retain(|earlier| *earlier.start() < first);
             self.undone.push(first..=last);
             self.newest = CommandId(first.0 - 1);
+            let recent = Arc::make_mut(&mut self.stretches).iter_mut().rev();
+            let undone = recent.take_while(|stretch| stretch.newest >= first);
+            undone.for_each(|stretch| stretch.has_only_rows = false);
         }
         has_any
     }
@@ -114,6 +126,7 @@ impl Spilled {
         (!self.files.is_empty()).then(|| SpilledWrites {
             entries: self.files.entries(start, end, reverse),
             undone: self.undone.clone(),
+            stretches: self.stretches.clone(),
         })
     }
 }
@@ -123,9 +136,23 @@ impl Spilled {
 pub struct SpilledWrites {
     entries: Entries,
     undone: Undone,
+    stretches: Arc<Vec<Stretch>>,
 }
 
 impl SpilledWrites {
+    /// A new reader of the keys from `start` up to `end`.
+    pub fn within(&self, start: &[u8], end: Option<&[u8]>) -> Self {
+        let Self { entries, undone, stretches } = self;
+        let entries = entries.within(start, end);
+        Self { entries, undone: undone.clone(), stretches: stretches.clone() }
+    }
+
+    /// The ascending spans that have only rows, none of them among the `later` writes. One that has
+    /// reached a number of keys or a size is not extended.
+    pub fn spans_of_rows(&self, later: &[pb::Write], most: (usize, usize)) -> Vec<Stretch> {
+        Stretch::joined(&self.stretches, later, most)
+    }
+
     pub(super) fn next_key(&mut self) -> SqlResult<Option<(Bytes, Buffered)>> {
         while let Some((key, records)) = self.entries.next().transpose()? {
             if let Some(buffered) = decode(records, &self.undone) {
@@ -139,7 +166,7 @@ impl SpilledWrites {
     /// has the writes that stayed in memory.
     pub fn merged(
         mut spilled: Option<Self>,
-        later: Vec<pb::Write>,
+        later: impl IntoIterator<Item = pb::Write, IntoIter: Send + 'static>,
     ) -> impl Iterator<Item = SqlResult<pb::Write>> + Send + 'static {
         let earlier = std::iter::from_fn(move || spilled.as_mut()?.next_key().transpose());
         let mut earlier = earlier.map(|next| next.map(|(key, all)| all.to_write(key))).peekable();

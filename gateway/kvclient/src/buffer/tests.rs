@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use quorate_catalog::kv::Span;
+use quorate_txn::keys::{before_columns, index_prefix};
 
 use super::*;
 
@@ -185,6 +186,8 @@ enum Step {
     Release(usize),
     View,
     Spill,
+    /// Two keys above all earlier ones.
+    Run,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -196,6 +199,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0usize..3).prop_map(Step::Release),
         1 => Just(Step::View),
         2 => Just(Step::Spill),
+        1 => Just(Step::Run),
     ]
 }
 
@@ -208,6 +212,15 @@ fn observed(steps: &[Step], spills: bool) -> Vec<String> {
             Step::Write(key, value, must_be_absent) => {
                 let (key, value) = (vec![key].into(), value.map(|value| vec![value].into()));
                 buffer.add(WriteOp { key, value, must_be_absent }, ts(number));
+            }
+            Step::Run => {
+                let first = buffer.greatest.first().map_or(0, |greatest| greatest + 1);
+                let run =
+                    [first, first + 1].map(|key| (WriteOp::insert(vec![key], "run"), ts(number)));
+                match spills {
+                    true => buffer.adopt(run.into()).unwrap(),
+                    false => run.into_iter().for_each(|(op, read_at)| buffer.add(op, read_at)),
+                }
             }
             Step::Mark => marks.push(buffer.mark()),
             Step::RollBack(place) if place < marks.len() => {
@@ -242,5 +255,38 @@ proptest! {
         steps in proptest::collection::vec(step(), 1..60),
     ) {
         prop_assert_eq!(observed(&steps, true), observed(&steps, false));
+    }
+
+    #[test]
+    fn a_span_of_rows_sums_up_all_its_writes(steps in proptest::collection::vec(step(), 1..30)) {
+        let mut buffer = WriteBuffer::default();
+        let mut mark = buffer.mark();
+        for (number, step) in (0_u8..).zip(steps) {
+            match step {
+                Step::Write(near, value, is_read) => {
+                    let index = index_prefix(7, u32::from(number / 20));
+                    let key = [&index[..], &[number + near / 2]].concat().into();
+                    let value = value.map(|length| vec![0; length.into()].into());
+                    let read_at = ts(u64::from(is_read) * u64::from(50 - number));
+                    buffer.add(WriteOp { key, value, must_be_absent: false }, read_at);
+                }
+                Step::Mark => mark = buffer.mark(),
+                Step::RollBack(_) => buffer.roll_back(mark),
+                Step::Release(_) | Step::View | Step::Spill | Step::Run => buffer.spill().unwrap(),
+            }
+        }
+        let (spilled, later) = (buffer.spilled_writes(), buffer.to_writes());
+        let spans = spilled.iter().flat_map(|spilled| spilled.spans_of_rows(&later, (4, 1_000)));
+        let spans = Vec::from_iter(spans);
+        let all = Vec::from_iter(SpilledWrites::merged(spilled, later).map(Result::unwrap));
+        prop_assert!(spans.is_sorted_by(|one, next| one.last < next.first));
+        for span in spans {
+            let inside = all.iter().filter(|write| (&span.first..=&span.last).contains(&&write.key));
+            let bytes: usize = inside.clone().map(|write| write.key.len() + write.value.len()).sum();
+            let read_at = inside.clone().map(|write| ts(write.read_at)).filter(|at| !at.is_zero());
+            prop_assert!(inside.clone().all(|write| !write.delete));
+            prop_assert_eq!(before_columns(&span.first), before_columns(&span.last));
+            prop_assert_eq!((inside.count(), bytes, read_at.min()), (span.keys, span.bytes, span.read_at));
+        }
     }
 }

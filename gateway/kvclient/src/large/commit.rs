@@ -18,9 +18,9 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::oneshot;
 
 use super::files::Files;
-use super::parts::{Parts, Writes};
+use super::parts::{Parts, Source};
 use super::{Limits, Parents};
-use crate::buffer::SpilledWrites;
+use crate::buffer::Stretch;
 use crate::commit::{Driver, Machine, Reached};
 use crate::intent::{Hold, Intent};
 use crate::runtime::in_background;
@@ -42,8 +42,7 @@ struct Commit {
     times_off: u64,
     limits: Limits,
     /// The writes and the checks, which each attempt reads anew.
-    spilled: Option<SpilledWrites>,
-    writes: Vec<pb::Write>,
+    writes: Source,
     checks: Vec<pb::ReadCheck>,
     parents: Parents,
     state: Mutex<State>,
@@ -79,8 +78,7 @@ impl KvClient {
             right: intent.right,
             times_off: intent.times_off,
             limits,
-            spilled,
-            writes,
+            writes: Source { spilled, later: writes.into() },
             checks,
             parents: intent.parents.map(|parents| *parents).unwrap_or_default(),
             state: Mutex::new(State { hold: intent.hold, error: None, client: Some(client) }),
@@ -136,7 +134,14 @@ impl Machine for InParts {
             GatewayTask::NextPart if self.coordinator.reserves() => {
                 Box::pin(in_background(async move { commit.next_part(&mut reading.lock()) }))
             }
-            GatewayTask::NextPart => Box::pin(async move { commit.next_part(&mut reading.lock()) }),
+            GatewayTask::NextPart => {
+                reading.lock().parts.read_all();
+                Box::pin(async move { commit.next_part(&mut reading.lock()) })
+            }
+            GatewayTask::ReadSpan(call, span) => Box::pin(in_background(async move {
+                let writes = commit.writes.within(&span.start, Some(&span.end));
+                Ok(GatewayResult::Writes(call, writes.collect::<SqlResult<_>>()?))
+            })),
             GatewayTask::ReadParents(span) => Box::pin(async move {
                 let checks = reading.lock().parents.checks_in(&span, commit.limits.part_keys);
                 checks.map(GatewayResult::Parents)
@@ -162,16 +167,15 @@ impl Machine for InParts {
 }
 
 impl Commit {
-    fn sorted_writes(&self) -> Writes {
-        Box::new(SpilledWrites::merged(self.spilled.clone(), self.writes.clone()))
-    }
-
     /// Begins to read the writes: a file at a time if spans are reserved, or else a part.
     fn reading(&self, reserves: bool) -> Reading {
         let Limits { part_keys, part_bytes, file_bytes, .. } = self.limits;
         let at_a_time =
             if reserves { (FILE_KEYS_MAX, file_bytes) } else { (part_keys, part_bytes) };
-        let parts = Parts::new(self.sorted_writes(), self.checks.clone(), at_a_time);
+        let mut parts = Parts::new(self.writes.clone(), self.checks.clone(), at_a_time);
+        if reserves {
+            parts.leave_unread(file_bytes / FILE_SHARE_MIN);
+        }
         Reading { parts, files: None, parents: self.parents.clone(), rows: Vec::new() }
     }
 
@@ -207,6 +211,20 @@ impl Commit {
     }
 
     fn next_part(&self, reading: &mut Reading) -> SqlResult<GatewayResult> {
+        if let Some(Stretch { first, last, keys, bytes, read_at, .. }) = reading.parts.skip_unread()
+        {
+            let read_at = read_at.unwrap_or_default().0;
+            let mut bounds = Vec::from_iter([first, last].map(|key| pb::Write {
+                key,
+                read_at,
+                ..pb::Write::default()
+            }));
+            bounds.dedup();
+            let storages = rows_in(&bounds).into_iter();
+            reading.rows.extend(storages.map(|(storage, _)| (storage, keys as u64)));
+            let span = GatewayResult::Span { bounds, bytes };
+            return Ok(if self.is_awaited() { span } else { GatewayResult::Failed });
+        }
         let part = reading.parts.next()?;
         if part.is_empty() {
             let mut checks = reading.parts.take_checks();
@@ -223,7 +241,7 @@ impl Commit {
     }
 
     fn pack_file(&self, reading: &mut Reading, span: &KeySpan) -> SqlResult<GatewayResult> {
-        let new = || Files::new(self.sorted_writes(), self.limits.file_bytes);
+        let new = || Files::new(self.writes.within(&[], None), self.limits.file_bytes);
         let rows = reading.files.get_or_insert_with(new).pack(span)?;
         Ok(if self.is_awaited() { GatewayResult::File(rows) } else { GatewayResult::Failed })
     }

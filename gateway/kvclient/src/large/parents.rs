@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use bytes::{Buf as _, Bytes};
 use quorate_proto::{Timestamp, pb};
-use quorate_spill::{RunWriter, Spill};
+use quorate_spill::Spill;
 use quorate_txn::keys::{KeySpan, before_columns};
 use quorate_types::error::SqlResult;
 
@@ -31,7 +31,7 @@ impl Parents {
     /// Moves the keys to disk if more than so many are in memory.
     pub(crate) fn spill_beyond(&mut self, most: usize) -> SqlResult<()> {
         if self.recent.len() > most {
-            let mut run = RunWriter::new(0)?;
+            let mut run = self.spilled.writer(0, &[])?;
             for (key, (number, read_at)) in &self.recent {
                 run.push(key, &[(*number as u64).to_be_bytes(), read_at.0.to_be_bytes()].concat())?;
             }

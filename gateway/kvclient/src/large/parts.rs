@@ -1,20 +1,44 @@
 //! Cuts the sorted writes of a transaction into parts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::iter::Peekable;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_proto::pb;
-use quorate_txn::keys::{SYSTEM_TAG, before_columns};
+use quorate_txn::keys::{SYSTEM_TAG, before_columns, next_key};
 use quorate_types::error::{SqlError, SqlResult};
 
+use crate::buffer::{SpilledWrites, Stretch};
 use crate::intent::absorb;
 
 pub(super) type Writes = Box<dyn Iterator<Item = SqlResult<pb::Write>> + Send>;
 
+/// All writes of a transaction.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub spilled: Option<SpilledWrites>,
+    /// The ascending writes that stayed in memory.
+    pub later: Arc<[pb::Write]>,
+}
+
+impl Source {
+    /// The last write of each key from `start` up to `end`, in order.
+    pub fn within(&self, start: &[u8], end: Option<&[u8]>) -> Writes {
+        let later = self.later.clone();
+        let below = |key: &[u8]| later.partition_point(|write| write.key < key);
+        let places = below(start)..end.map_or(later.len(), below);
+        let spilled = self.spilled.as_ref().map(|spilled| spilled.within(start, end));
+        Box::new(SpilledWrites::merged(spilled, places.map(move |place| later[place].clone())))
+    }
+}
+
 /// The parts of a transaction, and the checks that its writes do not make needless.
 pub(super) struct Parts {
+    source: Source,
     writes: Peekable<Writes>,
+    /// The spans ahead that can be reserved without reading their rows.
+    unread: VecDeque<Stretch>,
     /// The most keys that are read at a time, and the size at which no more are.
     keys_max: usize,
     bytes_max: usize,
@@ -30,7 +54,7 @@ fn home(key: &[u8]) -> (Option<&[u8]>, Option<u8>) {
 
 impl Parts {
     pub fn new(
-        writes: Writes,
+        source: Source,
         checks: Vec<pb::ReadCheck>,
         (keys_max, bytes_max): (usize, usize),
     ) -> Self {
@@ -40,7 +64,32 @@ impl Parts {
         for check in of_keys {
             key_checks.entry(check.start.clone()).or_default().push(check);
         }
-        Self { writes: writes.peekable(), keys_max, bytes_max, key_checks, span_checks }
+        let writes = source.within(&[], None).peekable();
+        let unread = VecDeque::new();
+        Self { source, writes, unread, keys_max, bytes_max, key_checks, span_checks }
+    }
+
+    /// Leaves the rows of the spans unread that have at least so many bytes, and no checks.
+    pub fn leave_unread(&mut self, bytes_min: usize) {
+        let Source { spilled: Some(spilled), later } = &self.source else { return };
+        let spans = spilled.spans_of_rows(later, (self.keys_max, self.bytes_max)).into_iter();
+        let is_unchecked = |span: &Stretch| {
+            self.key_checks.range::<Bytes, _>(&span.first..=&span.last).next().is_none()
+        };
+        self.unread = spans.filter(|span| span.bytes >= bytes_min && is_unchecked(span)).collect();
+    }
+
+    /// Reads all rows from here on.
+    pub fn read_all(&mut self) {
+        self.unread.clear();
+    }
+
+    /// Skips the next writes, if they are those of such a span.
+    pub fn skip_unread(&mut self) -> Option<Stretch> {
+        let next = self.writes.peek()?.as_ref().ok()?;
+        let span = self.unread.pop_front_if(|span| span.first == next.key)?;
+        self.writes = self.source.within(&next_key(&span.last), None).peekable();
+        Some(span)
     }
 
     /// The first key of the next part.
@@ -58,7 +107,10 @@ impl Parts {
         let mut bytes = 0;
         while part.len() < self.keys_max && bytes < self.bytes_max {
             let belongs = |next: &SqlResult<pb::Write>| match (part.first(), next) {
-                (Some(first), Ok(next)) => home(&first.key) == home(&next.key),
+                (Some(first), Ok(next)) => {
+                    home(&first.key) == home(&next.key)
+                        && self.unread.front().is_none_or(|span| next.key < span.first)
+                }
                 _ => true,
             };
             let Some(mut write) = self.writes.next_if(belongs).transpose()? else { break };

@@ -39,10 +39,17 @@ fn small_files() -> (Arc<FakeNode>, Arc<KvClient>) {
     (node, kv)
 }
 
-/// Inserts rows with even keys.
+/// Inserts rows with even keys, five at a time.
+fn write_rows(txn: &Txn) {
+    for first in (0..ROWS).step_by(5) {
+        let mut rows = (first..first + 5).map(|row| WriteOp::insert(key(2 * row), "loaded"));
+        txn.write_all(&mut rows).unwrap();
+    }
+}
+
 fn load(kv: &Arc<KvClient>) -> JoinHandle<SqlResult<()>> {
     let txn = Txn::begin(kv.clone(), true);
-    (0..ROWS).for_each(|row| txn.write(WriteOp::insert(key(2 * row), "loaded")).unwrap());
+    write_rows(&txn);
     let intent = crate::intent::Intent { has_large_commits: true, ..txn.intent().unwrap() };
     let kv = kv.clone();
     tokio::spawn(async move { kv.commit(intent).await.map(drop) })
@@ -89,6 +96,21 @@ async fn new_rows_travel_once_and_commit_at_one_timestamp() {
     assert_eq!(["prepare", "ingest"].map(|name| count(&node, name)), [5, 5]);
     assert_eq!((node.locks(), rows(&kv).await, rows_seen_by(&before).await), (0, 40, 0));
     assert_eq!(node.committed_at(&key(0)), node.committed_at(&key(78)));
+}
+
+#[tokio::test]
+async fn ascending_rows_pass_through_no_tree_and_are_reserved_unread() {
+    let (_node, kv) = small_files();
+    let txn = Txn::begin(kv.clone(), true);
+    write_rows(&txn);
+    let crate::intent::Intent { writes, spilled, .. } = txn.intent().unwrap();
+    assert_eq!(writes.len(), 5);
+    let source = parts::Source { spilled, later: writes.into() };
+    let mut parts = parts::Parts::new(source, Vec::new(), (100, kv.large.limits().file_bytes));
+    parts.leave_unread(1);
+    assert_eq!((parts.skip_unread(), parts.next().unwrap().len()), (None, 5));
+    let unread = Vec::from_iter(std::iter::from_fn(|| Some(parts.skip_unread()?.keys)));
+    assert_eq!((unread, parts.next().unwrap().len()), (vec![10, 10, 10, 5], 0));
 }
 
 #[tokio::test]

@@ -84,25 +84,6 @@ impl Txn {
         current
     }
 
-    /// Adds a write that has been checked to the buffer, which spills if it has grown large.
-    pub(super) fn buffer_write(
-        &self,
-        state: &mut Own,
-        op: WriteOp,
-        read_at: Timestamp,
-    ) -> SqlResult<()> {
-        self.counters.sample.note(&op.key);
-        state.buffer.add(op, read_at);
-        if state.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
-            state.writer = Some(self.current.clone());
-        }
-        if state.buffer.bytes() > state.buffer_bytes_max {
-            state.buffer.spill()?;
-            large::check_spilled(state.buffer.spilled_bytes())?;
-        }
-        Ok(())
-    }
-
     fn has_buffered_rows(&self, req: &ScanRequest) -> SqlResult<bool> {
         self.written(|written| written.touches(&req.span))
     }
@@ -373,25 +354,15 @@ impl KvTxn for Txn {
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {
-        large::check_row(op.key.len() + op.value.as_ref().map_or(0, Bytes::len))?;
+        self.write_all(&mut std::iter::once(op))
+    }
+
+    fn write_all(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> Result<(), SqlError> {
         let mut state = self.state.lock();
-        let read_at = {
-            let times = self.snapshot.times.lock();
-            if times.changed.contains(&op.key) {
-                // The commit would report the same conflict later.
-                return Err(errors::conflict(&self.kv, &op.key));
-            }
-            // A key that was not read cannot conflict by changing; only its absence is required.
-            let unread = op.must_be_absent && !times.may_hold(&op.key);
-            if unread { Timestamp::ZERO } else { times.read_ts }
-        };
-        let read_at =
-            state.assumed.as_ref().map_or(read_at, |assumed| assumed.read_at(&op.key, read_at));
-        if op.must_be_absent && state.buffer.written().get(&op.key)?.flatten().is_some() {
-            return Err(errors::already_exists(&self.kv, &op.key));
+        match state.is_loading() {
+            true => self.write_run(&mut state, ops.collect()),
+            false => self.write_each(&mut state, ops),
         }
-        self.buffer_write(&mut state, op, read_at)?;
-        state.charge(0)
     }
 
     fn mark(&self) -> Mark {

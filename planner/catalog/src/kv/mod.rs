@@ -130,6 +130,11 @@ pub trait KvTxn: Send + Sync + Debug {
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
 
+    /// Buffers several writes. Those of a load cost less if their keys ascend.
+    fn write_all(&self, mut ops: &mut dyn Iterator<Item = WriteOp>) -> Result<(), SqlError> {
+        Iterator::try_for_each(&mut ops, |op| self.write(op))
+    }
+
     /// Starts a new command, and keeps the earlier state until the mark is released.
     fn mark(&self) -> Mark;
 

@@ -279,7 +279,7 @@ changes to other rows.";
                 check_absent(keys, &*run.txn, &run.catalog, &self.writes).await?;
             }
         }
-        std::mem::take(&mut self.writes).into_ops()?.try_for_each(|op| run.txn.write(op))?;
+        run.txn.write_all(&mut std::mem::take(&mut self.writes).into_ops()?)?;
         Ok(std::mem::take(&mut self.events))
     }
 }

@@ -8,7 +8,6 @@ use std::task::Poll;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use quorate_catalog::kv::{LockStrength, RowLock, WriteOp};
-use quorate_spill::RunWriter;
 use quorate_types::error::SqlResult;
 
 use super::entries::KEY_BYTES;
@@ -21,6 +20,8 @@ const MEMORY_BYTES: usize = 16 << 20;
 const CHARGE_BYTES: usize = 64 << 10;
 /// The keys that are read back before other tasks get a turn.
 const KEYS_AT_ONCE: usize = 4_096;
+/// The bytes of rows at which fewer are read back.
+const BYTES_AT_ONCE: usize = 1 << 20;
 
 // Each mark stands for the set of that name in `Pending` or `Writes`.
 const CHANGED: u8 = 1;
@@ -119,8 +120,9 @@ impl Pending {
         add(UNCHECKED, &mut self.unchecked.drain(..));
         marked.sort_by(|a, b| a.0.cmp(&b.0));
         let keys = || marked.chunk_by(|a, b| a.0 == b.0);
-        let (mut run, mut values) =
-            (RunWriter::new(keys().count())?, writes.puts.into_iter().map(|(_, value)| value));
+        let first_key = marked.first().map_or(&[][..], |(key, _)| key);
+        let mut run = self.spilled.writer(keys().count(), first_key)?;
+        let mut values = writes.puts.into_iter().map(|(_, value)| value);
         let mut record = Vec::new();
         for same in keys() {
             let marks = same.iter().fold(0, |all, (_, mark)| all | mark);
@@ -156,15 +158,22 @@ impl Pending {
             check_absent(new, &*run.txn, &run.catalog, &self.writes).await?;
             let_others_run().await;
         }
-        for (number, entry) in self.spilled.entries(&[], None, false).enumerate() {
-            let (key, (marks, value)) = entry.map(|(key, records)| (key, decode(records)))?;
-            if marks & (PUT | DELETED) != 0 {
+        let mut entries = self.spilled.entries(&[], None, false).peekable();
+        while entries.peek().is_some() {
+            let mut ops = Vec::new();
+            let mut bytes = 0;
+            for entry in entries.by_ref().take(KEYS_AT_ONCE) {
+                let (key, (marks, value)) = entry.map(|(key, records)| (key, decode(records)))?;
+                bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
                 let must_be_absent = marks & (WANTED | DELETED) == WANTED;
-                run.txn.write(WriteOp { key, value, must_be_absent })?;
+                let is_written = marks & (PUT | DELETED) != 0;
+                ops.extend(is_written.then_some(WriteOp { key, value, must_be_absent }));
+                if bytes >= BYTES_AT_ONCE {
+                    break;
+                }
             }
-            if number % KEYS_AT_ONCE == 0 {
-                let_others_run().await;
-            }
+            run.txn.write_all(&mut ops.into_iter())?;
+            let_others_run().await;
         }
         Ok(())
     }

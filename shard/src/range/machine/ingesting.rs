@@ -103,8 +103,7 @@ impl Machine {
             return Ok(Work::error(checks::refused(&command.reserved_at)));
         }
         self.flush_before_files(&command.txn_id)?;
-        self.replica.index_file(command, batch);
-        let bytes = self.replica.apply_ingest(command).map_err(|error| error.to_string())?;
+        let bytes = self.replica.ingest_and_index(command, batch).map_err(|e| e.to_string())?;
         // The rows of a reservation count from its lock on.
         state.bytes += if is_reserved { 0 } else { bytes };
         Ok(Work::answer(ingested(Timestamp(command.commit_ts))))

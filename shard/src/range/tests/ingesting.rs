@@ -5,6 +5,7 @@ use quorate_txn::sorted_rows;
 
 use super::*;
 use crate::engine::{Batch, Cf};
+use crate::range::built_files;
 
 fn ingestion(names: &[&str], begun_at: Timestamp) -> Ask {
     let mut rows = Vec::new();
@@ -98,17 +99,61 @@ async fn a_replay_stores_a_file_again_only_if_some_of_its_rows_are_gone() {
     for number in 100..400 {
         sorted_rows::push(&mut rows, &key(&number.to_string()), &[7; 1_000]);
     }
-    let file = pb::IngestCommand { rows: rows.into(), commit_ts: 9, ..Default::default() };
-    let writes_of_replay = || {
-        let before = engine.metrics().writes;
-        bench.replica.apply_ingest(&file).unwrap();
-        engine.metrics().writes - before
-    };
-    assert_eq!([writes_of_replay(), writes_of_replay()], [1, 0]);
-    let mut clearing = Batch::new();
-    clearing.delete(Cf::Latest, &key("399"));
-    engine.write(&clearing).unwrap();
-    assert_eq!([writes_of_replay(), writes_of_replay()], [1, 0]);
+    let rows = pb::IngestCommand { rows: rows.into(), commit_ts: 9, ..Default::default() };
+    let later = pb::IngestCommand { commit_ts: 10, ..rows.clone() };
+    let file = built_files::build(&**engine, &later).unwrap();
+    let mut built = pb::IngestCommand { file, rows: Bytes::new(), ..later };
+    for command in [&rows, &built] {
+        let writes_of_replay = || {
+            let before = engine.metrics().writes;
+            assert_eq!(
+                bench.replica.apply_ingest(command),
+                Ok(300 * (key("100").len() as u64 + 1_000))
+            );
+            engine.metrics().writes - before
+        };
+        assert_eq!([writes_of_replay(), writes_of_replay()], [1, 0]);
+        let mut clearing = Batch::new();
+        clearing.delete(Cf::Latest, &key("399"));
+        engine.write(&clearing).unwrap();
+        assert_eq!([writes_of_replay(), writes_of_replay()], [1, 0]);
+    }
+    built.file.as_mut().unwrap().crc32 ^= 1;
+    assert!(bench.replica.apply_ingest(&built).is_err());
+}
+
+/// Rows that are worth a file.
+fn many_rows(bench: &Bench) -> Ask {
+    let names = Vec::from_iter(('a'..='z').map(String::from));
+    ingestion(&Vec::from_iter(names.iter().map(String::as_str)), bench.now())
+}
+
+#[tokio::test]
+async fn a_reader_waits_for_a_file_that_is_being_built() {
+    let mut bench = Bench::new(None).await;
+    let building = bench.begin(many_rows(&bench)).await;
+    let Answer::Read(read) = bench.carry_out(bench.read("b", bench.now())).await else { panic!() };
+    assert_eq!(read.values[0].value, "loaded");
+    assert!(matches!(building.await.expect("no panic"), Answer::Ingest(_)));
+}
+
+#[tokio::test]
+async fn a_split_during_the_build_refuses_the_file() {
+    let mut bench = Bench::new(None).await;
+    let building = bench.begin(many_rows(&bench)).await;
+    let split = Ask::Split(pb::SplitRequest { key: key("zz"), by_itself: false });
+    assert!(matches!(bench.carry_out(split).await, Answer::Split(_)));
+    assert!(!building.is_finished());
+    assert!(matches!(refusal(building.await.expect("no panic")), Kind::Unavailable(_)));
+    assert_eq!(value_at(&bench, "b", bench.now()).await, None);
+}
+
+#[tokio::test]
+async fn an_abandoned_build_frees_its_span() {
+    let mut bench = Bench::new(None).await;
+    bench.begin(many_rows(&bench)).await.abort();
+    let commit = bench.commit(1, "b");
+    assert!(matches!(bench.carry_out(commit).await, Answer::Commit(_)));
 }
 
 /// The builder of an index asks this twice, after its own files have gone into the same range.

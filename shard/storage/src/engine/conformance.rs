@@ -231,15 +231,22 @@ fn export_and_ingest_carry_a_span(from: &dyn Engine, to: &dyn Engine, dir: PathB
 }
 
 fn sorted_rows_are_seen_by_later_reads_alone(engine: &dyn Engine) {
-    for (name, count) in [("few", 3), ("many", 3000)] {
+    for (name, count) in [("few", 3), ("many", 3000), ("built", 3000)] {
         let key = |number: usize| format!("{name}{number:05}").into_bytes();
         let mut rows = Batch::new();
         (0..count).for_each(|number| rows.put(Cf::Latest, &key(number), &[7; 100]));
         let read = |view: &dyn EngineSnapshot| view.get(Cf::Latest, &key(2)).expect("reads");
         let before = engine.snapshot();
         assert_eq!(read(&*engine.current()), None);
+        let span = rows.span_of_sorted().expect("it has rows");
+        let file = engine.build_file(&rows).expect("builds");
+        assert_eq!(read(&*engine.snapshot()), None);
         for _ in 0..2 {
-            engine.ingest_sorted(Cf::Latest, &rows).expect("ingests, and again");
+            let ingested = match name {
+                "built" => engine.ingest_file(&span, &file),
+                _ => engine.ingest_sorted(Cf::Latest, &rows),
+            };
+            ingested.expect("ingests, and again");
             assert_eq!(read(&*engine.current()).as_deref(), Some(&[7; 100][..]));
         }
         assert_eq!(read(&*before), None);

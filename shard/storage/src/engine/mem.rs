@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
+use quorate_txn::sorted_rows;
 
 use super::columns::{ColumnCache, ColumnConfig};
 use super::{
@@ -84,6 +85,19 @@ fn delete_range(map: &mut Map, start: &[u8], end: &[u8]) {
         .collect();
     for key in keys {
         map.remove(&key);
+    }
+}
+
+impl MemEngine {
+    fn add_durably(&self, cf: Cf, rows: Vec<(&[u8], &[u8])>) {
+        let State { now, flushed, writes, .. } = &mut *self.state.lock();
+        *writes += 1;
+        for families in [now, flushed] {
+            let rows = rows
+                .iter()
+                .map(|(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+            Arc::make_mut(&mut families[cf.number()]).extend(rows);
+        }
     }
 }
 
@@ -186,14 +200,20 @@ impl Engine for MemEngine {
         let nothing = Batch::new();
         let noticed = if Bug::CachedIngestionUnnoticed.is_injected() { &nothing } else { rows };
         let _changing = self.columns.before_file(noticed);
-        let State { now, flushed, writes, .. } = &mut *self.state.lock();
-        *writes += 1;
-        for families in [now, flushed] {
-            let rows = rows
-                .puts()
-                .map(|(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-            Arc::make_mut(&mut families[cf.number()]).extend(rows);
-        }
+        self.add_durably(cf, Vec::from_iter(rows.puts()));
+        Ok(())
+    }
+
+    fn build_file(&self, rows: &Batch) -> Result<Bytes, EngineError> {
+        let mut content = Vec::new();
+        rows.puts().for_each(|(key, value)| sorted_rows::push(&mut content, key, value));
+        Ok(content.into())
+    }
+
+    fn ingest_file(&self, span: &KeySpan, content: &[u8]) -> Result<(), EngineError> {
+        let is_noticed = !Bug::CachedIngestionUnnoticed.is_injected();
+        let _changing = is_noticed.then(|| self.columns.before_span(span));
+        self.add_durably(Cf::Latest, Vec::from_iter(sorted_rows::Rows(content)));
         Ok(())
     }
 

@@ -18,6 +18,7 @@ pub mod local;
 pub mod maintain;
 pub mod mem;
 pub mod rocks;
+mod rocks_files;
 mod rocks_iter;
 mod row_cache;
 
@@ -332,6 +333,19 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// # Errors
     /// [`EngineError`]: stop the node.
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError>;
+
+    /// The content of a file for [`Self::ingest_file`] of the same kind of engine. The rows are one
+    /// or more puts into [`Cf::Latest`] whose keys ascend. Nothing is stored.
+    ///
+    /// # Errors
+    /// [`EngineError`], which does not stop the node.
+    fn build_file(&self, rows: &Batch) -> Result<Bytes, EngineError>;
+
+    /// Like [`Self::ingest_sorted`], for a built file whose keys lie in `span`.
+    ///
+    /// # Errors
+    /// [`EngineError`]: stop the node.
+    fn ingest_file(&self, span: &KeySpan, content: &[u8]) -> Result<(), EngineError>;
 
     /// About how many bytes the rows of a span take on disk, all data families; what is not
     /// flushed may be missing.

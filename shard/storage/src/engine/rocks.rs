@@ -43,7 +43,7 @@ use super::row_cache::RowCache;
 use super::safe_points::SafePointTable;
 use super::{
     Batch, BatchOp, Cf, Engine, EngineError, EngineIter, EngineMetrics, EngineSnapshot,
-    ExportedFile, KeySpan, SafePoints, View, checksum_file, local,
+    ExportedFile, KeySpan, SafePoints, View, checksum_file, local, rocks_files,
 };
 
 /// Default size of the block cache of a process.
@@ -86,12 +86,6 @@ const SORTED_OPS_MIN: usize = 128;
 
 /// Fewer sorted bytes are not worth a file of their own.
 const INGESTED_BYTES_MIN: usize = 256 << 10;
-/// An ingested file with a value of this size gets [`LARGE_VALUE_LAYOUT`].
-const LARGE_VALUE_BYTES: usize = 1 << 20;
-/// Each row has its own block, and the index has its key. Otherwise every seek of a lower key reads
-/// the file's first block, which is too large for the cache. Such an index has no partitions.
-const LARGE_VALUE_LAYOUT: &str = "block_based_table_factory={\
-    index_type=kBinarySearchWithFirstKey;partition_filters=false;block_size=1}";
 /// A compaction of current rows begins a new file where the first byte of the keys changes. A new
 /// table has the last keys of its tag, and its files could lie beside no file that reaches from
 /// older tables into the shard groups: they would all go to level 0. A longer prefix would give
@@ -314,6 +308,19 @@ impl RocksEngine {
             }
         }
         Ok(())
+    }
+
+    /// The path of a new file for an ingestion.
+    fn next_file(&self) -> PathBuf {
+        let number = self.writes.fetch_add(1, Ordering::Relaxed);
+        self.db.path().join(INGESTED_FOLDER).join(format!("{number}.sst"))
+    }
+
+    /// Moves a sorted file into a family.
+    fn take_file(&self, cf: Cf, path: &Path) -> Result<(), EngineError> {
+        let mut options = IngestExternalFileOptions::default();
+        options.set_move_files(true);
+        self.db.ingest_external_file_cf_opts(self.family(cf), &options, vec![path]).map_err(storage)
     }
 
     fn file_bytes(&self, cf: Cf, span: &KeySpan) -> Result<u64, EngineError> {
@@ -569,25 +576,37 @@ impl Engine for RocksEngine {
     }
 
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
-        let number = self.writes.fetch_add(1, Ordering::Relaxed);
-        let path = self.db.path().join(INGESTED_FOLDER).join(format!("{number}.sst"));
-        let mut options = family_options(cf, &self.config, None);
-        if rows.puts().any(|(_, value)| value.len() >= LARGE_VALUE_BYTES) {
-            options = options.get_options_from_string(LARGE_VALUE_LAYOUT).map_err(storage)?;
-        }
-        let mut writer = SstFileWriter::create(&options);
-        writer.open(&path).map_err(storage)?;
-        rows.puts().try_for_each(|(key, value)| writer.put(key, value)).map_err(storage)?;
-        writer.finish().map_err(storage)?;
-        let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(true);
+        let path = self.next_file();
+        rocks_files::write(family_options(cf, &self.config, None), rows, &path)?;
         let span = rows.span_of_sorted().filter(|_| cf == Cf::Latest);
         let _writing = span.map(|span| self.gaps.fill_span(&span));
         let _changing = self.columns.before_file(rows);
-        let family = self.family(cf);
-        self.db.ingest_external_file_cf_opts(family, &options, vec![path]).map_err(storage)?;
+        self.take_file(cf, &path)?;
         let current = rows.puts().filter(|_| cf == Cf::Latest);
         current.for_each(|(key, value)| self.rows.written(key, Some(value)));
+        Ok(())
+    }
+
+    fn build_file(&self, rows: &Batch) -> Result<Bytes, EngineError> {
+        rocks_files::build(family_options(Cf::Latest, &self.config, None), rows)
+    }
+
+    fn ingest_file(&self, span: &KeySpan, content: &[u8]) -> Result<(), EngineError> {
+        let path = self.next_file();
+        rocks_files::store(content, &path)?;
+        let snapshot = self.snapshot();
+        let mut stored = snapshot.iter(Cf::Latest, &span.start, &span.end);
+        stored.seek_first();
+        let replaces_rows = stored.status().map(|()| stored.item().is_some())?;
+        drop(stored);
+        drop(snapshot);
+        let _writing = self.gaps.fill_span(span);
+        let _changing = self.columns.before_span(span);
+        self.take_file(Cf::Latest, &path)?;
+        match replaces_rows {
+            true => self.rows.clear(),
+            false => self.rows.forget_absences(),
+        }
         Ok(())
     }
 

@@ -386,7 +386,7 @@ fn a_scan_does_not_read_the_large_rows_beside_it() {
     use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
     let folders = Folders::new();
     let engine = open_with_small_cache(&folders.next());
-    let large = vec![7; 4 * LARGE_VALUE_BYTES];
+    let large = vec![7; 4 * rocks_files::LARGE_VALUE_BYTES];
     let mut rows = Batch::new();
     rows.put(Cf::Latest, b"b", b"small");
     rows.put(Cf::Latest, b"d", &large);

@@ -3,6 +3,7 @@
 //!
 //! # Invariants
 //! * Once the write of a key has returned, the cache has the key's new version or none.
+//! * An absence counts only in the *era* in which it was looked up. A file begins a new era.
 //! * A key's prefix is marked before the key is looked up for the cache, and stays marked.
 
 use std::borrow::Borrow;
@@ -22,20 +23,43 @@ const ROW_BYTES_MAX: usize = 4 << 10;
 /// The memory of a row besides its key and value.
 const ROW_OVERHEAD: usize = 48;
 
-/// The length of the key in two bytes, the key, and the value. An empty value stands for absence.
+/// The bit of a row's length that marks an absence.
+const ABSENT: u16 = 1 << 15;
+
+/// The length of the key in two bytes, the key, and the value. An absence has its era instead.
 #[derive(Debug)]
 struct Row(Box<[u8]>);
 
 impl Row {
-    fn new(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
-        let value = value.map_or(Some(&[][..]), |value| (!value.is_empty()).then_some(value))?;
-        let length = u16::try_from(key.len()).ok()?.to_le_bytes();
+    fn new(key: &[u8], value: &[u8]) -> Option<Self> {
+        Self::marked(0, key, value)
+    }
+
+    fn absence(key: &[u8], era: u64) -> Option<Self> {
+        Self::marked(ABSENT, key, &era.to_le_bytes())
+    }
+
+    fn marked(mark: u16, key: &[u8], value: &[u8]) -> Option<Self> {
+        let length = (u16::try_from(key.len()).ok()? | mark).to_le_bytes();
         (key.len() + value.len() <= ROW_BYTES_MAX)
             .then(|| Self([&length, key, value].concat().into()))
     }
 
+    fn header(&self) -> u16 {
+        u16::from_le_bytes([self.0[0], self.0[1]])
+    }
+
     fn key_and_value(&self) -> (&[u8], &[u8]) {
-        self.0[2..].split_at(usize::from(u16::from_le_bytes([self.0[0], self.0[1]])))
+        self.0[2..].split_at(usize::from(self.header() & !ABSENT))
+    }
+
+    /// The value, or `Some(None)` for an absence of this era.
+    fn value_in(&self, era: u64) -> Option<Option<&[u8]>> {
+        let value = self.key_and_value().1;
+        match self.header() & ABSENT {
+            0 => Some(Some(value)),
+            _ => (value == era.to_le_bytes()).then_some(None),
+        }
     }
 }
 
@@ -69,6 +93,7 @@ struct Shard {
     bytes: [usize; 2],
     /// The number of writes, by which a reader notices that its version may be stale.
     writes: u64,
+    era: u64,
 }
 
 impl Shard {
@@ -99,7 +124,10 @@ pub(super) struct RowCache {
 }
 
 /// The right to cache the version that is looked up after a miss.
-pub(super) struct Miss(u64);
+pub(super) struct Miss {
+    writes: u64,
+    era: u64,
+}
 
 impl RowCache {
     pub fn new(bytes: usize) -> Self {
@@ -124,29 +152,29 @@ impl RowCache {
 
     /// Passes the cached version of a key to `read`. Returns false if the key has none.
     pub fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, Miss> {
-        let mut pass = |row: &Row| {
-            Some(row.key_and_value().1).filter(|value| !value.is_empty()).map(&mut *read).is_some()
-        };
         let mut shard = self.shard(key).lock();
-        if let Some(row) = shard.young.get(key) {
-            return Ok(pass(row));
+        let era = shard.era;
+        let mut pass = |row: &Row| Some(row.value_in(era)?.map(&mut *read).is_some());
+        if let Some(is_present) = shard.young.get(key).and_then(&mut pass) {
+            return Ok(is_present);
         }
-        let Some(row) = shard.old.take(key) else {
+        let Some((is_present, row)) = shard.old.take(key).and_then(|row| Some((pass(&row)?, row)))
+        else {
             self.is_read(key).store(true, Ordering::Relaxed);
             // A writer either sees the mark, or has written before the caller's look-up.
             fence(Ordering::SeqCst);
-            return Err(Miss(shard.writes));
+            return Err(Miss { writes: shard.writes, era });
         };
-        let is_present = pass(&row);
         shard.add(row, self.generation_bytes);
         Ok(is_present)
     }
 
     /// Caches a version or its absence, unless a write may have replaced it since the miss.
     pub fn fill(&self, miss: Miss, key: &[u8], value: Option<&[u8]>) {
-        let Some(row) = Row::new(key, value) else { return };
+        let row = value.map_or_else(|| Row::absence(key, miss.era), |value| Row::new(key, value));
+        let Some(row) = row else { return };
         let mut shard = self.shard(key).lock();
-        if shard.writes == miss.0 {
+        if shard.writes == miss.writes {
             shard.remove(key);
             shard.add(row, self.generation_bytes);
         }
@@ -161,17 +189,22 @@ impl RowCache {
         let mut shard = self.shard(key).lock();
         shard.writes += 1;
         if shard.remove(key)
-            && let Some(row) = value.and_then(|_| Row::new(key, value))
+            && let Some(row) = value.and_then(|value| Row::new(key, value))
         {
             shard.add(row, self.generation_bytes);
         }
+    }
+
+    /// Follows new rows with unknown keys that RocksDB already shows.
+    pub fn forget_absences(&self) {
+        self.shards.iter().for_each(|shard| shard.lock().era += 1);
     }
 
     /// Follows a change of unknown keys that RocksDB already shows.
     pub fn clear(&self) {
         for shard in &self.shards {
             let mut shard = shard.lock();
-            *shard = Shard { writes: shard.writes + 1, ..Shard::default() };
+            *shard = Shard { writes: shard.writes + 1, era: shard.era, ..Shard::default() };
         }
     }
 
@@ -208,6 +241,20 @@ mod tests {
         assert_eq!(cache.read(b"k", &mut |_| {}).ok(), Some(false));
         cache.written(b"k", Some(b"again"));
         assert_eq!(cached(&cache, b"k").ok().as_deref(), Some(&b"again"[..]));
+    }
+
+    #[test]
+    fn a_file_ends_the_absences_and_no_row() {
+        let cache = RowCache::new(1 << 20);
+        cache.fill(cached(&cache, b"row").unwrap_err(), b"row", Some(b"value"));
+        cache.fill(cached(&cache, b"free").unwrap_err(), b"free", None);
+        let overtaken = cached(&cache, b"late").unwrap_err();
+        cache.forget_absences();
+        cache.fill(overtaken, b"late", None);
+        let is_cached = |key: &str| cached(&cache, key.as_bytes()).is_ok();
+        assert_eq!(["row", "free", "late"].map(is_cached), [true, false, false]);
+        cache.fill(cached(&cache, b"free").unwrap_err(), b"free", None);
+        assert!(is_cached("free"));
     }
 
     #[test]

@@ -28,7 +28,7 @@ use quorate_txn::leader::{DecidedLock, Window};
 use quorate_txn::state::{DecodeError, Lock};
 pub use read::{get, get_each, visible_version};
 pub use scan::{ScanEnd, ScanLimits, ScanRequest, ended, scan};
-pub use version::{encode_version, row_bytes};
+pub use version::{commit_ts_of, encode_version, row_bytes};
 pub use view::{EngineView, Prepared, apply_mutations};
 
 use crate::engine::EngineError;

@@ -85,6 +85,14 @@ fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     None
 }
 
+/// The commit timestamp of a row of `latest`.
+///
+/// # Errors
+/// The version is damaged.
+pub fn commit_ts_of(version: &[u8]) -> Result<Timestamp, ViewError> {
+    read_version(version, |version| version.commit_ts)
+}
+
 /// What a row of `latest` adds to the size of its range.
 pub fn row_bytes(key: &[u8], version: &[u8]) -> u64 {
     (key.len() + VersionRef::parse(version).map_or(version.len(), |version| version.value.len()))

@@ -10,22 +10,28 @@ use quorate_proto::pb::range_response::Body as Reply;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::checking::is_summary;
-use super::plan::{Piece, bytes_of};
+use super::plan::Piece;
 use super::preparing::leading;
 use super::{PartsCoordinator, Phase};
 use crate::config::{HEARTBEAT_INTERVAL, RETRY_PAUSE_MAX};
 use crate::coordinator::{AbortReason, may_wait};
+use crate::keys::KeySpan;
 use crate::sorted_rows::Rows;
 use crate::state::{TxnMeta, Verdict};
-use crate::step::{Action, CallId, Group, TimerId, repeat_after};
+use crate::step::{Action, CallId, GatewayTask, Group, TimerId, repeat_after};
 
 #[derive(Debug)]
 pub(super) enum Work {
     /// Finds out whether a new part begins in the range of a key.
-    Locate(Bytes, Vec<pb::Write>),
+    Locate(Bytes, Piece),
     /// Tries once to start a range at a key, and then sends the part. If that fails, the range
     /// splits later by its size.
-    Split(Bytes, Vec<pb::Write>),
+    Split(Bytes, Piece),
+    /// Has the gateway read the rows of a span, to cut them at the bound of a range or into parts.
+    Read {
+        span: KeySpan,
+        may_reserve: bool,
+    },
     /// Locks a piece. The others follow, the last first.
     Prepare {
         piece: Piece,
@@ -71,7 +77,8 @@ impl PartsCoordinator {
         let send = |key: &Bytes, body| Action::Send { call, key: key.clone(), body };
         let txn = &self.plan.txn;
         self.actions.push(match work {
-            Work::Locate(key, writes) => route(vec![key.clone(), writes[0].key.clone()], vec![]),
+            Work::Locate(key, part) => route(vec![key.clone(), part.writes[0].key.clone()], vec![]),
+            Work::Read { span, .. } => Action::Gateway(GatewayTask::ReadSpan(call, span.clone())),
             Work::Prepare { piece, .. } => {
                 route(piece.writes.iter().map(|write| write.key.clone()).collect(), Vec::new())
             }
@@ -111,16 +118,23 @@ impl PartsCoordinator {
     pub(super) fn routed(&mut self, call: CallId, groups: Vec<Group>) {
         match self.calls.get_mut(call).map(|open| &mut open.work) {
             Some(_) if groups.is_empty() => self.pause(call),
-            Some(Work::Locate(_, writes)) => {
-                let writes = std::mem::take(writes);
+            Some(Work::Locate(_, part)) => {
+                let part = std::mem::take(part);
                 self.calls.remove(call);
-                self.located(writes, &groups);
+                self.located(part, &groups);
+            }
+            Some(Work::Prepare { piece, .. })
+                if piece.unread_bytes.is_some() && groups.len() > 1 =>
+            {
+                let span = piece.span();
+                self.calls.remove(call);
+                self.begin(Work::Read { span, may_reserve: true });
             }
             Some(Work::Prepare { piece, rest }) => {
                 let writes = piece.writes.split_off(leading(&piece.writes, &groups));
                 rest.extend((!writes.is_empty()).then_some(Piece { writes, ..*piece }));
                 let request = match piece.reserves {
-                    true => (piece.bounds(), bytes_of(&piece.writes)),
+                    true => (piece.bounds(), piece.bytes()),
                     false => (piece.writes.clone(), 0),
                 };
                 self.send_prepare(call, request);
@@ -183,7 +197,7 @@ impl PartsCoordinator {
         }
         let Some(Call { work, .. }) = self.calls.remove(call) else { return };
         match (work, reply) {
-            (Work::Split(_, writes), _) => self.send_part(writes, true),
+            (Work::Split(_, part), _) => self.send_part(part, true),
             (
                 Work::Prepare { piece, rest },
                 Reply::Prepare(pb::PrepareResponse { outcome: Some(Prepared::MinCommitTs(ts)) }),
@@ -244,6 +258,9 @@ impl PartsCoordinator {
     fn send_as_parts(&mut self, call: CallId) {
         if let Some(Call { work: Work::Prepare { piece, mut rest }, .. }) = self.calls.remove(call)
         {
+            if piece.unread_bytes.is_some() {
+                return self.begin(Work::Read { span: piece.span(), may_reserve: false });
+            }
             rest.extend(self.plan.parts_of(piece.writes));
             self.send_pieces(rest);
         }
@@ -251,10 +268,10 @@ impl PartsCoordinator {
 
     /// An attempt has had no final answer.
     pub(super) fn pause(&mut self, call: CallId) {
-        if let Some(Call { work: Work::Split(_, writes), .. }) = self.calls.get_mut(call) {
-            let writes = std::mem::take(writes);
+        if let Some(Call { work: Work::Split(_, part), .. }) = self.calls.get_mut(call) {
+            let part = std::mem::take(part);
             self.calls.remove(call);
-            return self.send_part(writes, true);
+            return self.send_part(part, true);
         }
         self.actions.extend(self.calls.pause(call, self.now));
     }

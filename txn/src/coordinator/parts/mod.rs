@@ -29,6 +29,7 @@ use quorate_proto::{Timestamp, pb};
 use self::calls::{Call, Work};
 use self::checking::Checks;
 pub use self::plan::PartsPlan;
+use self::plan::Piece;
 use self::preparing::Load;
 use self::reserved::Reserved;
 use super::{AbortReason, Outcome};
@@ -189,7 +190,13 @@ impl PartsCoordinator {
 
     fn gateway_answered(&mut self, result: GatewayResult) {
         match (result, self.phase) {
-            (GatewayResult::Part(writes), Phase::Preparing) => self.got_part(writes),
+            (GatewayResult::Part(writes), Phase::Preparing) => self.got_part(Piece::of(writes)),
+            (GatewayResult::Span { bounds, bytes }, Phase::Preparing) => {
+                self.got_part(Piece { writes: bounds, reserves: true, unread_bytes: Some(bytes) });
+            }
+            (GatewayResult::Writes(call, writes), Phase::Preparing) => {
+                self.got_writes(call, writes)
+            }
             (GatewayResult::NoMoreParts { checks, has_parents }, Phase::Preparing) => {
                 self.checks = Checks::new(checks, has_parents);
                 self.load.end();

@@ -29,18 +29,28 @@ pub struct PartsPlan {
 }
 
 /// Ascending writes that get one lock, unless the bound of a range cuts them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Piece {
     pub writes: Vec<pb::Write>,
     /// The lock only reserves the span, and the rows follow as a file (rule I6).
     pub reserves: bool,
+    /// The size of the rows, if the writes are only the bounds of their span.
+    pub unread_bytes: Option<usize>,
 }
 
-pub(super) fn bytes_of(writes: &[pb::Write]) -> usize {
+fn bytes_of(writes: &[pb::Write]) -> usize {
     writes.iter().map(|write| write.key.len() + write.value.len()).sum()
 }
 
 impl Piece {
+    pub fn of(writes: Vec<pb::Write>) -> Self {
+        Self { writes, ..Self::default() }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.unread_bytes.unwrap_or_else(|| bytes_of(&self.writes))
+    }
+
     pub fn span(&self) -> KeySpan {
         let last = &self.writes[self.writes.len() - 1];
         KeySpan::new(bytes::Bytes::copy_from_slice(&self.writes[0].key), next_key(&last.key))
@@ -67,7 +77,10 @@ impl PartsPlan {
         let is_worth_a_file = self.reserved_bytes_min.is_some_and(|min| bytes_of(&writes) >= min)
             && table_and_index(&writes[0].key).is_some()
             && writes.iter().all(|write| !write.delete);
-        if is_worth_a_file { vec![Piece { writes, reserves: true }] } else { self.parts_of(writes) }
+        match is_worth_a_file {
+            true => vec![Piece { reserves: true, ..Piece::of(writes) }],
+            false => self.parts_of(writes),
+        }
     }
 
     /// Like [`Self::pieces_of`], without a reservation.
@@ -83,7 +96,7 @@ impl PartsPlan {
                 }
                 _ => {
                     bytes = size;
-                    pieces.push(Piece { writes: vec![write], reserves: false });
+                    pieces.push(Piece::of(vec![write]));
                 }
             }
         }

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, pb};
 
 use super::PartsCoordinator;
-use super::calls::Work;
-use super::plan::{Piece, bytes_of};
+use super::calls::{Call, Work};
+use super::plan::Piece;
 use crate::config::PARTS_AT_ONCE;
 use crate::keys::{Bucket, SystemClass, system_prefix};
-use crate::step::{GatewayTask, Group};
+use crate::step::{CallId, GatewayTask, Group};
 
 /// The part that is sent next.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ enum Next {
     /// The gateway reads it, or its range is looked up or split. After the last, the clock is read.
     Awaited,
     /// A split comes first. It waits for the parts in flight, because it would refuse them.
-    BehindSplit(Vec<pb::Write>),
+    BehindSplit(Piece),
     /// The last part was sent.
     None,
 }
@@ -52,12 +52,12 @@ impl PartsCoordinator {
                 self.load.next = Next::Awaited;
                 self.ask(GatewayTask::NextPart);
             }
-            Next::BehindSplit(writes) if in_flight == 0 => {
-                let writes = std::mem::take(writes);
-                let first_key = &writes[0].key;
+            Next::BehindSplit(part) if in_flight == 0 => {
+                let part = std::mem::take(part);
+                let first_key = &part.writes[0].key;
                 let at = Bucket::of(first_key).map_or_else(|| first_key.clone(), Bucket::start);
                 self.load.next = Next::Awaited;
-                self.begin(Work::Split(at, writes));
+                self.begin(Work::Split(at, part));
             }
             Next::None if in_flight == 0 && self.plan.prechecks && self.checks.has_parents() => {
                 self.load.next = Next::Awaited;
@@ -68,32 +68,48 @@ impl PartsCoordinator {
         }
     }
 
-    pub(super) fn got_part(&mut self, writes: Vec<pb::Write>) {
-        self.begin(Work::Locate(self.load.range_key.clone(), writes));
+    pub(super) fn got_part(&mut self, part: Piece) {
+        self.begin(Work::Locate(self.load.range_key.clone(), part));
     }
 
     /// A new part lies in the range of the one before it if `groups` is a single one.
-    pub(super) fn located(&mut self, writes: Vec<pb::Write>, groups: &[Group]) {
+    pub(super) fn located(&mut self, part: Piece, groups: &[Group]) {
         if groups.len() == 1 && self.load.range_bytes >= self.plan.split_bytes {
-            self.load.next = Next::BehindSplit(writes);
+            self.load.next = Next::BehindSplit(part);
         } else {
-            self.send_part(writes, groups.len() > 1);
+            self.send_part(part, groups.len() > 1);
         }
     }
 
     /// Sends a new part, which may be the first of its range.
-    pub(super) fn send_part(&mut self, writes: Vec<pb::Write>, begins_range: bool) {
+    pub(super) fn send_part(&mut self, part: Piece, begins_range: bool) {
+        let first_key = &part.writes[0].key;
         if begins_range {
-            self.load.range_key = Bytes::copy_from_slice(&writes[0].key);
+            self.load.range_key = Bytes::copy_from_slice(first_key);
             self.load.range_bytes = 0;
         }
-        self.load.range_bytes += bytes_of(&writes);
+        self.load.range_bytes += part.bytes();
         self.load.next = Next::NotAsked;
-        if writes[0].key.starts_with(&system_prefix(SystemClass::Catalog)) {
+        if first_key.starts_with(&system_prefix(SystemClass::Catalog)) {
             // All gateways would wait for this part while the files are sent. It comes first.
             self.plan.reserved_bytes_min = None;
         }
-        self.send_pieces(self.plan.pieces_of(writes));
+        match part.unread_bytes {
+            Some(_) => self.send_pieces(vec![part]),
+            None => self.send_pieces(self.plan.pieces_of(part.writes)),
+        }
+    }
+
+    /// The gateway has read the writes of a span.
+    pub(super) fn got_writes(&mut self, call: CallId, writes: Vec<pb::Write>) {
+        if let Some(Call { work: Work::Read { may_reserve, .. }, .. }) = self.calls.remove(call) {
+            let plan = &self.plan;
+            self.send_pieces(if may_reserve {
+                plan.pieces_of(writes)
+            } else {
+                plan.parts_of(writes)
+            });
+        }
     }
 
     /// Sends pieces one after the other, beginning with the last.

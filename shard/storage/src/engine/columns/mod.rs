@@ -143,6 +143,11 @@ impl ColumnCache {
         })
     }
 
+    /// Like [`Self::before_write`], for keys of a span that are not known.
+    pub fn before_span(&self, KeySpan { start, end }: &KeySpan) -> RwLockReadGuard<'_, ()> {
+        self.before_write([BatchOp::DeleteRange { cf: Cf::Latest, start, end }].into_iter())
+    }
+
     fn before<'a>(
         &self,
         ops: impl Iterator<Item = BatchOp<'a>>,
@@ -169,9 +174,7 @@ impl ColumnCache {
 
     /// Like [`Self::before_write`], for keys that are not known.
     pub fn before_any_write(&self) -> RwLockReadGuard<'_, ()> {
-        self.before_write(
-            [BatchOp::DeleteRange { cf: Cf::Latest, start: &[], end: &[] }].into_iter(),
-        )
+        self.before_span(&KeySpan::default())
     }
 
     /// Readers and writers do not wait for each other here.
