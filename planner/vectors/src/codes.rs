@@ -12,6 +12,9 @@ use crate::{Metric, Probe};
 /// The list of the rows that have no distance: NULL, and a zero vector for the cosine.
 pub const UNRANKED: u16 = 0xFEFF;
 
+/// The lengths of vectors are unequal if a centroid is so many times as long as the median one.
+const UNEQUAL_LENGTHS: f32 = 2.0;
+
 /// The parts of a value.
 pub(crate) struct Code<'a> {
     pub offset: f32,
@@ -107,9 +110,34 @@ impl Quantizer {
         Code { offset, scale, signs: &signs }.stored(list as u16)
     }
 
+    /// Whether the order of the lists says little about where the nearest vectors are. A long
+    /// vector has the greatest product with many queries that are far from its centroid.
+    pub fn needs_all_lists(&self) -> bool {
+        if self.metric != Metric::InnerProduct {
+            return false;
+        }
+        let mut squares = Vec::from_iter(self.centroids.all().map(|one| product(one, one)));
+        squares.sort_by(f32::total_cmp);
+        squares[squares.len() - 1] > UNEQUAL_LENGTHS.powi(2) * squares[squares.len() / 2]
+    }
+
+    /// A positive multiple of a query, which gives products in the same order. The error of an
+    /// estimate grows with the query's distance from the centroid, so this is the multiple with
+    /// the least relative distance from the best one.
+    fn scaled(&self, query: Vec<f32>) -> Vec<f32> {
+        let products = self.centroids.all().map(|centroid| (product(&query, centroid), centroid));
+        let Some((greatest, best)) = products.max_by(|a, b| a.0.total_cmp(&b.0)) else {
+            return query;
+        };
+        let factor = product(best, best) / greatest.abs();
+        let scaled = Vec::from_iter(query.iter().map(|number| number * factor));
+        if product(&scaled, &scaled).is_normal() { scaled } else { query }
+    }
+
     /// The search of all lists for a stored vector of the index's length, the nearest list first.
     pub fn probe(&self, stored: &[u8]) -> Probe {
         let query = prepared(self.metric, stored).unwrap_or_else(|| vec![0.0; self.dimensions()]);
+        let query = if self.metric == Metric::InnerProduct { self.scaled(query) } else { query };
         let term = |centroid| match self.metric {
             Metric::InnerProduct => -product(&query, centroid),
             _ => squared_distance(&query, centroid),

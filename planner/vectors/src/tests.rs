@@ -65,30 +65,52 @@ fn the_nearest_rows_and_their_ties_are_kept() {
     }
 }
 
+/// How many of the ten nearest vectors of the first ten are among 100 candidates.
+fn hits(metric: Metric, vectors: &[Vec<u8>]) -> usize {
+    let (queries, vectors) = vectors.split_at(10);
+    let quantizer = trained(metric, vectors);
+    let mut entries = Entries::default();
+    for (place, vector) in vectors.iter().enumerate() {
+        entries.push(&place.to_be_bytes(), &quantizer.encode(Some(vector))).expect("it fits");
+    }
+    let lists = quantizer.lists() / if quantizer.needs_all_lists() { 1 } else { 2 };
+    let mut hits = 0;
+    for query in queries {
+        let request = quantizer.probe(query).to_bytes(100, lists);
+        let mut selection = Selection::new(&request).expect("it is whole");
+        selection.add_all(&entries, 0..entries.count());
+        let found = Vec::from_iter(selection.take().into_iter().map(|(_, key)| key));
+        let mut exact = Best::new(10);
+        for (place, vector) in vectors.iter().enumerate() {
+            exact.offer(metric.distance(vector, query) as f32, || place.to_be_bytes().to_vec());
+        }
+        assert_eq!(found.len(), 100);
+        hits += exact.take().iter().filter(|(_, key)| found.contains(key)).count();
+    }
+    hits
+}
+
 #[test]
 fn the_best_estimates_have_the_nearest_vectors() {
     let vectors = clustered(3_010, 100);
-    let (queries, vectors) = vectors.split_at(10);
     for metric in Metric::ALL {
-        let quantizer = trained(metric, vectors);
-        let mut entries = Entries::default();
-        for (place, vector) in vectors.iter().enumerate() {
-            entries.push(&place.to_be_bytes(), &quantizer.encode(Some(vector))).expect("it fits");
-        }
-        let mut hits = 0;
-        for query in queries {
-            let request = quantizer.probe(query).to_bytes(100, quantizer.lists() / 2);
-            let mut selection = Selection::new(&request).expect("it is whole");
-            selection.add_all(&entries, 0..entries.count());
-            let found = Vec::from_iter(selection.take().into_iter().map(|(_, key)| key));
-            let mut exact = Best::new(10);
-            for (place, vector) in vectors.iter().enumerate() {
-                exact.offer(metric.distance(vector, query) as f32, || place.to_be_bytes().to_vec());
-            }
-            assert_eq!(found.len(), 100);
-            hits += exact.take().iter().filter(|(_, key)| found.contains(key)).count();
-        }
+        let hits = hits(metric, &vectors);
         assert!(hits >= 95, "{metric:?} finds {hits} of 100");
+    }
+    assert!(!trained(Metric::InnerProduct, &vectors).needs_all_lists());
+}
+
+#[test]
+fn the_greatest_products_are_found_among_vectors_of_unequal_lengths() {
+    let random = &mut Random(5);
+    let scattered = Vec::from_iter((0..3_010).map(|_| stored((0..64).map(|_| noise(random)))));
+    for vectors in [clustered(3_010, 100), scattered] {
+        let stretched = |vector: &Vec<u8>| {
+            let length = 100_f32.powf(noise(random));
+            stored(numbers(vector).map(|number| number * length))
+        };
+        let hits = hits(Metric::InnerProduct, &Vec::from_iter(vectors.iter().map(stretched)));
+        assert!(hits >= 90, "{hits} of 100");
     }
 }
 

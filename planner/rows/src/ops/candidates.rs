@@ -9,7 +9,7 @@ use quorate_catalog::indexes::Method;
 use quorate_catalog::indexes::vectors::{VectorIndex, end_of_entries};
 use quorate_catalog::kv::{KvTxn, ScanProgram, ScanRequest, Span};
 use quorate_catalog::{IndexId, TableDef};
-use quorate_functions::vectors::{Best, UNRANKED};
+use quorate_functions::vectors::{Best, Quantizer, UNRANKED};
 use quorate_txn::sorted_rows::Rows;
 use quorate_types::error::{SqlError, SqlResult};
 
@@ -67,12 +67,13 @@ fn runs(lists: &[u16], gap: f64) -> impl Iterator<Item = [u16; 2]> {
 
 impl Search {
     /// The lists to read for so many nearest rows, among some.
-    fn probes(&self, index: &VectorIndex<'_>, ranks: f64, lists: usize) -> usize {
+    fn probes(&self, index: &VectorIndex<'_>, ranks: f64, quantizer: &Quantizer) -> usize {
+        let lists = quantizer.lists();
         let usual = PROBES_PER_ROOT * (lists as f64).sqrt() * (ranks / 10.0).powf(PROBES_EXPONENT);
         match (index.def.inverted, self.effort.probes) {
             _ if !self.are_lists_adjacent => lists,
             (Some(Method::IvfFlat), Some(probes)) => probes,
-            _ if self.entries <= FEW_ENTRIES => lists,
+            _ if self.entries <= FEW_ENTRIES || quantizer.needs_all_lists() => lists,
             (Some(Method::Hnsw), _) => (usual * self.effort.scale).ceil() as usize,
             _ => usual.ceil() as usize,
         }
@@ -108,7 +109,7 @@ impl Search {
         let probe = quantizer.probe(query.as_deref().unwrap_or(&zero));
         let lists = quantizer.lists();
         // The rows without a distance are the last list.
-        let probes = match self.probes(&index, ranks, lists).max(probes_min) {
+        let probes = match self.probes(&index, ranks, &quantizer).max(probes_min) {
             probes if probes >= lists => probe.lists.len(),
             probes => probes,
         };
