@@ -62,12 +62,17 @@ const BULK_NICENESS: i32 = 10;
 /// Bulk work evaluates expressions, like the threads of the runtime.
 const BULK_STACK_BYTES: usize = 16 << 20;
 
+/// The number of threads that run tasks.
+pub fn cores() -> usize {
+    tokio::runtime::Handle::current().metrics().num_workers()
+}
+
 /// The number of threads that one statement may give its bulk work.
 pub fn bulk_threads() -> usize {
     const THREADS_MAX: usize = 8;
     match tokio::runtime::Handle::current().runtime_flavor() {
         tokio::runtime::RuntimeFlavor::CurrentThread => 2,
-        _ => tokio::runtime::Handle::current().metrics().num_workers().clamp(2, THREADS_MAX),
+        _ => cores().clamp(2, THREADS_MAX),
     }
 }
 

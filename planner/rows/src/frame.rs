@@ -351,6 +351,11 @@ impl Dependencies {
         true
     }
 
+    /// Whether a result has been computed for some values.
+    pub fn are_seen(&self) -> bool {
+        self.seen.is_some()
+    }
+
     pub fn forget(&mut self) {
         self.seen = None;
     }

@@ -251,3 +251,45 @@ fn a_limit_reaches_the_index_below_a_window_that_only_numbers_rows() {
     let last = "SELECT rank() OVER (ORDER BY team) FROM t ORDER BY id DESC LIMIT 2";
     assert_eq!(rows(&db, last), "1000 995");
 }
+
+#[test]
+fn a_filter_travels_with_the_result_of_its_subquery() {
+    let db = database(
+        "CREATE TABLE t (id int PRIMARY KEY, amount int);
+         INSERT INTO t SELECT g, g % 1000 FROM generate_series(1, 4000) g;
+         CREATE TABLE bound (amount int); INSERT INTO bound VALUES (998), (NULL)",
+    );
+    // With this limit the first page is as short as those of the store, so a program follows it.
+    let query = |condition: &str| format!("SELECT id FROM t WHERE {condition} LIMIT 12");
+    let ids = |condition: &str| {
+        db.store.take_bytes_sent();
+        (rows(&db, &query(condition)), db.store.take_bytes_sent())
+    };
+    let known = ids("amount > 998");
+    let (found, bytes) = ids("amount > (SELECT max(amount) FROM bound)");
+    assert_eq!(found, known.0);
+    assert!(bytes < known.1 + 1_000, "{bytes} bytes, and {} with a constant", known.1);
+    assert!(ids("amount > 998 + 0 * random()").1 > 2 * known.1);
+    assert_eq!(ids("amount > (SELECT amount FROM bound WHERE amount IS NULL)").0, "");
+    // The first rows do not need this subquery, and no row needs the next one, which would fail.
+    assert_eq!(ids("id + 0 > 2000 AND amount = (SELECT max(amount) FROM bound)").0, "2998 3998");
+    assert_eq!(ids("amount < 0 AND amount = (SELECT amount FROM bound)").0, "");
+    let each = format!("cardinality(ARRAY({}))", query("amount > (SELECT g)"));
+    assert_eq!(rows(&db, &format!("SELECT {each} FROM generate_series(997, 998) g")), "8 4");
+}
+
+#[test]
+fn a_look_up_by_a_foreign_key_of_two_columns_expects_its_rows() {
+    let db = database(
+        "CREATE TABLE offer (part int, supplier int, PRIMARY KEY (part, supplier));
+         CREATE TABLE sale (id int PRIMARY KEY, part int, supplier int);
+         CREATE INDEX ON sale (part, supplier);
+         INSERT INTO offer SELECT g, g FROM generate_series(0, 999) g;
+         INSERT INTO sale SELECT g, g % 1000, g % 1000 FROM generate_series(1, 8000) g;
+         ANALYZE",
+    );
+    let sales = "SELECT sum(id) FROM sale WHERE part = o.part AND supplier = o.supplier";
+    let plan = rows(&db, &format!("EXPLAIN SELECT ({sales}) FROM offer o WHERE part = 5"));
+    let (_, of_sales) = plan.split_once(" on sale ").expect(&plan);
+    assert!(of_sales.split(')').next().is_some_and(|costs| costs.contains("rows=8 ")), "{plan}");
+}

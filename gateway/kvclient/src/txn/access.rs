@@ -18,15 +18,16 @@ use quorate_proto::pb::{self, range_request, range_response};
 use quorate_txn::keys::next_key;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::transactions;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::{Own, Txn};
+use super::Txn;
 use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
 use crate::costs::Costs;
 use crate::errors::{self, Change};
 use crate::pages::{Past, progress};
 use crate::reads::ReadSet;
+use crate::runtime;
 use crate::sender::{Failure, Outgoing};
-use crate::{large, runtime};
 
 impl Txn {
     /// Resolves the cause of a failed read, so that the read can be retried.
@@ -326,6 +327,15 @@ impl KvTxn for Txn {
             Ok(pages) => pages.into_iter().map(Ok).collect(),
             Err(error) => vec![Err(error); count],
         }
+    }
+
+    fn cores_for(&self, key: &Bytes) -> usize {
+        if self.is_remote(key) { 1 } else { runtime::cores() }
+    }
+
+    fn on_any_core(&self, reads: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        let task = AbortOnDropHandle::new(runtime::spawn_in_trace(reads));
+        Box::pin(async move { drop(task.await) })
     }
 
     async fn shares_of(

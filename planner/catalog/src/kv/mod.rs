@@ -7,6 +7,7 @@ pub mod conformance;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -16,6 +17,9 @@ pub use quorate_syntax::locking::{LockStrength, LockWait};
 pub use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::simple::transactions::Snapshot;
+
+/// Some reads that pass on their results themselves.
+pub type Reads = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// An open transaction, as SQL sees it: reads at one timestamp that also show the transaction's own
 /// buffered writes.
@@ -125,6 +129,16 @@ pub trait KvTxn: Send + Sync + Debug {
     /// The last value that the transaction has written under a key.
     fn written_value(&self, _key: &[u8]) -> SqlResult<Option<Bytes>> {
         Ok(None)
+    }
+
+    /// The number of cores that can share many reads near a key.
+    fn cores_for(&self, _key: &Bytes) -> usize {
+        1
+    }
+
+    /// Lets some reads run beside their caller. They end if the result is dropped.
+    fn on_any_core(&self, reads: Reads) -> Reads {
+        reads
     }
 
     /// Buffers a write. It is checked and replicated at commit.

@@ -361,6 +361,14 @@ impl Test {
         poll_fn(|cx| self.poll(frame, cx)).await
     }
 
+    /// The result of the subquery at a place among the plans, if it has run and cannot change.
+    pub fn subquery_result(&self, place: usize) -> Option<&Datum<'static>> {
+        self.program.steps.iter().find_map(|step| match &step.kind {
+            Kind::Subquery(subplan) => subplan.known(place),
+            _ => None,
+        })
+    }
+
     pub fn reset(&mut self, how: Reset) {
         self.program.reset(how);
     }

@@ -16,6 +16,8 @@ use crate::ops::{Builder, Operator, Reset, Wanted};
 use crate::{Frame, Reservation, Slot};
 
 pub(super) struct Subplan {
+    /// The place among the plans, if the subquery has one result for the whole execution.
+    constant: Option<usize>,
     kind: SubqueryKind,
     /// The type of the result.
     ty: PgType,
@@ -54,6 +56,7 @@ impl Subplan {
         let planned = Arc::clone(builder.planned);
         let subplan = &planned.subplans[place];
         let is_fresh = subplan.probes.is_empty() && !operands.is_empty();
+        let is_constant = outer.is_empty() && operands.is_empty() && !subplan.is_volatile;
         let volatile_outer = outer.iter().copied().filter(|_| subplan.is_volatile).collect();
         let (rows, renewed) =
             builder.volatile_part(volatile_outer, |builder| builder.operator(&subplan.plan))?;
@@ -65,6 +68,7 @@ impl Subplan {
                 Ok::<_, SqlError>((program, set))
             });
             Ok(Self {
+                constant: (is_constant && probe.is_none()).then_some(place),
                 kind: subplan.kind,
                 ty,
                 rows,
@@ -79,6 +83,12 @@ impl Subplan {
                 memory: Reservation::default(),
             })
         })
+    }
+
+    /// The result of the plan at a place, if that is this one and its result cannot change.
+    pub fn known(&self, place: usize) -> Option<&Datum<'static>> {
+        let has_run = self.state == State::Idle && self.outer.are_seen();
+        (self.constant == Some(place) && has_run).then_some(&self.result)
     }
 
     pub fn reset(&mut self, how: Reset) {

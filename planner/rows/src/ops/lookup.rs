@@ -69,7 +69,7 @@ impl Lookup {
         self.round.grow();
         if matches!(self.kind, JoinKind::Semi | JoinKind::Anti) {
             self.matched = vec![false; self.rows.len()];
-            self.prefetch.reset();
+            self.prefetch.begin_anew();
         }
         self.prefetch.begin(std::mem::take(&mut self.keys), frame)?;
         self.phase = Phase::Reading;

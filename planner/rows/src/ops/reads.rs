@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
-use futures::future::BoxFuture;
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, try_join_all};
 use quorate_catalog::IndexId;
 use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
 use quorate_catalog::row::{entry_layout, primary_key_of_entry};
@@ -24,6 +25,11 @@ pub(super) const SPANS_PER_ROUND: usize = 128;
 
 /// The executions that need more rows than were read for them before more are read for all.
 const MISSES_MAX: u32 = 2;
+
+/// So many executions are read on one core, and the later ones on all.
+const SINGLE_CORE_EXECUTIONS: usize = 512;
+/// A core gets at least this share of a full round.
+const CORES_MAX: usize = 4;
 
 /// A key with its value.
 pub type Pair = (Bytes, Bytes);
@@ -142,6 +148,8 @@ pub(super) struct Prefetch {
     /// The entries that are read for each, and the executions for which they were too few.
     depth: u64,
     misses: u32,
+    /// The executions that have been read for.
+    executions: usize,
     /// The rows and the unread spans of each.
     pub found: VecDeque<Found>,
     reading: Option<BoxFuture<'static, SqlResult<Vec<Found>>>>,
@@ -153,6 +161,7 @@ impl Prefetch {
             scan: Arc::clone(scan),
             depth: scan.first_rows,
             misses: 0,
+            executions: 0,
             found: VecDeque::new(),
             reading: None,
         }
@@ -162,7 +171,15 @@ impl Prefetch {
     pub fn begin(&mut self, keys: Vec<KeySet>, frame: &Frame) -> SqlResult<()> {
         self.found.resize_with(keys.len(), Found::default);
         let txn = Arc::clone(&frame.run()?.txn);
-        self.reading = Some(Box::pin(first_rows(txn, Arc::clone(&self.scan), keys, self.depth)));
+        let scan = Arc::clone(&self.scan);
+        let is_long = self.executions >= SINGLE_CORE_EXECUTIONS;
+        self.executions += keys.len();
+        let key = keys.iter().find_map(KeySet::first).filter(|_| is_long);
+        let cores = key.map_or(1, |key| txn.cores_for(key));
+        self.reading = Some(match cores.min(keys.len() * CORES_MAX / scan.round_max()) {
+            0 | 1 => Box::pin(first_rows(txn, scan, keys, self.depth)),
+            cores => Box::pin(first_rows_on_cores(cores, (txn, scan), keys, self.depth)),
+        });
         Ok(())
     }
 
@@ -199,9 +216,36 @@ impl Prefetch {
         Poll::Ready(Ok(()))
     }
 
+    /// Makes the next read as shallow as the first.
+    pub fn begin_anew(&mut self) {
+        *self = Self { executions: self.executions, ..Self::new(&self.scan) };
+    }
+
     pub fn reset(&mut self) {
         *self = Self::new(&self.scan);
     }
+}
+
+/// Like [`first_rows`], with a share of the executions on each of so many cores.
+async fn first_rows_on_cores(
+    cores: usize,
+    (txn, scan): (Arc<dyn KvTxn>, Arc<Scan>),
+    mut all: Vec<KeySet>,
+    depth: u64,
+) -> SqlResult<Vec<Found>> {
+    let start = |left: usize| {
+        let share = Vec::from_iter(all.drain(..all.len() / left));
+        let reading = first_rows(Arc::clone(&txn), Arc::clone(&scan), share, depth);
+        let (sender, found) = oneshot::channel();
+        // The statement may have ended.
+        let task = txn.on_any_core(Box::pin(async move { drop(sender.send(reading.await)) }));
+        async move {
+            task.await;
+            found.await.map_err(|_| SqlError::internal("a look-up broke down"))?
+        }
+    };
+    let shares = Vec::from_iter((1..=cores).rev().map(start));
+    Ok(try_join_all(shares).await?.into_iter().flatten().collect())
 }
 
 /// Reads the points of each set of keys, and so many entries of its first span.

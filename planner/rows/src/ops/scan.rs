@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_bind::tree::Col;
+use quorate_bind::tree::{Col, Expr, Kind};
 use quorate_catalog::kv::{RowLock, ScanPage, ScanRequest};
 use quorate_catalog::row::{self, Decoding, RowLayout};
 use quorate_catalog::{ColumnId, IndexId};
@@ -89,6 +89,8 @@ pub(super) struct Scan {
     page_rows: Option<u64>,
     /// Whether the last request was cut short by that limit.
     is_short: bool,
+    /// Whether the last page was cut short after enough rows to be worth a program.
+    is_long: bool,
     /// The keys of the read under way.
     asked: Vec<Bytes>,
     /// Their values, once they are read.
@@ -171,6 +173,7 @@ impl Scan {
             pages: None,
             page_rows: None,
             is_short: false,
+            is_long: false,
             asked: Vec::new(),
             values: Vec::new(),
             searching: None,
@@ -341,6 +344,19 @@ impl Scan {
         Ok(())
     }
 
+    /// The scan with the results of the subqueries that the earlier rows have needed.
+    fn with_known_subqueries(&self) -> Arc<plan::Scan> {
+        let mut plan = Arc::clone(&self.plan);
+        if plan.filter.iter().any(Expr::has_subquery) {
+            let mut result = |part: &Expr| {
+                let Kind::Planned(place, _) = part.kind else { return None };
+                Some(Expr::constant(self.filter.subquery_result(place)?.clone(), part.ty))
+            };
+            Arc::make_mut(&mut plan).filter.iter_mut().for_each(|one| one.replace(&mut result));
+        }
+        plan
+    }
+
     /// Starts the next read. Returns false if there is nothing left.
     fn request(&mut self, frame: &mut Frame) -> SqlResult<bool> {
         if self.is_short && self.behind.is_empty() {
@@ -372,6 +388,11 @@ impl Scan {
         }
         let Some(mut pages) = self.pages.take().filter(Unpaged::has_more) else { return Ok(false) };
         self.has_paged = true;
+        if let Some(engine) = self.engine.as_ref().filter(|_| self.is_long && self.pushed.is_none())
+        {
+            self.pushed =
+                engine.push_down(&self.with_known_subqueries(), &self.pushed_columns, frame)?;
+        }
         frame.missed.extend(self.plan.ahead);
         let (txn, reverse, rows_max) =
             (Arc::clone(&frame.run()?.txn), self.plan.reverse, self.page_rows);
@@ -395,18 +416,11 @@ impl Scan {
         frame.rows_read += page.rows_read;
         self.usage.read(page.rows_read as usize);
         self.is_short = self.page_rows.is_some_and(|most| page.rows_read >= most);
-        match (&page.output, &self.pushed, &self.engine) {
-            (Some(output), Some(pushed), _) => {
-                self.actual.iter().for_each(|actual| actual.examined(&page));
-                self.output = Default::default();
-                pushed.decode(output, &mut self.output.0)?;
-            }
-            (_, None, Some(engine))
-                if self.is_short && page.rows_read >= FIRST_ROWS / 10 && pages.has_more() =>
-            {
-                self.pushed = engine.push_down(&self.plan, &self.pushed_columns, frame)?;
-            }
-            _ => {}
+        self.is_long = self.is_short && page.rows_read >= FIRST_ROWS / 10;
+        if let Some((output, pushed)) = page.output.as_ref().zip(self.pushed.as_ref()) {
+            self.actual.iter().for_each(|actual| actual.examined(&page));
+            self.output = Default::default();
+            pushed.decode(output, &mut self.output.0)?;
         }
         self.pages = Some(pages);
         self.receive(page.rows.into_iter())
@@ -455,6 +469,7 @@ impl Operator for Scan {
         (self.is_started, self.is_filtering, self.wanted) = (false, false, None);
         (self.pages, self.getting, self.paging, self.pushed) = (None, None, None, None);
         (self.searching, self.returned, self.is_short, self.has_paged) = (None, 0, false, false);
+        self.is_long = false;
         self.unread.points.clear();
         self.unread.spans.clear();
         self.asked.clear();

@@ -57,6 +57,12 @@ pub(super) struct Estimator<'a> {
     parts: BTreeMap<Col, Vec<(Expr, Subject)>>,
 }
 
+/// The share for several equalities with the columns of a table that has so many rows. The columns
+/// of a foreign key together find one row, not a fraction of one.
+fn of_key(shares: &[f64], rows: f64) -> f64 {
+    shares.iter().product::<f64>().max(shares.iter().copied().fold(1.0 / rows.max(1.0), f64::min))
+}
+
 impl<'a> Estimator<'a> {
     pub fn new(statistics: Option<&'a Statistics>, values: Values<'a>) -> Self {
         let (bases, tables, columns, parts) = Default::default();
@@ -213,23 +219,31 @@ impl<'a> Estimator<'a> {
         self.asker.count(array).unwrap_or(ELEMENTS)
     }
 
-    /// The share of pairs of rows for which some equalities between two relations hold. Several
-    /// columns of a foreign key together find one row, not a fraction of one.
+    /// The share of pairs of rows for which some equalities between two relations hold.
     pub fn joining(&self, equalities: &[&Expr]) -> f64 {
-        let each = || {
-            equalities.iter().map(|expr| self.equal(&expr.args[0]).min(self.equal(&expr.args[1])))
-        };
+        let each = |expr: &&Expr| self.equal(&expr.args[0]).min(self.equal(&expr.args[1]));
         let sides = equalities.iter().flat_map(|expr| &expr.args);
         let rows = sides.filter_map(|expr| Some(self.subject(expr)?.rows)).fold(f64::MAX, f64::min);
-        each().product::<f64>().max(each().fold(1.0 / rows.max(1.0), f64::min))
+        of_key(&Vec::from_iter(equalities.iter().map(each)), rows)
     }
 
     /// The share of rows for which all conditions hold. The rows have the columns `own`.
     pub fn share<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>, defined: &Cols) -> f64 {
         let mut ranges = Vec::<(&Expr, Vec<_>)>::new();
         let mut share = 1.0;
+        let mut keys = Vec::<(&Arc<TableStatistics>, Vec<f64>)>::new();
         for condition in conditions {
             let (subject, restriction) = restrictions::of(condition, defined);
+            if let Restriction::Values([value]) = restriction
+                && let Some(Sampled { table, .. }) = self.sampled(value)
+            {
+                let each = self.share_of(condition, (subject, restriction), defined);
+                match keys.iter_mut().find(|(known, _)| Arc::ptr_eq(known, table)) {
+                    Some((_, shares)) => shares.push(each),
+                    None => keys.push((table, vec![each])),
+                }
+                continue;
+            }
             let inner = under_cast(subject).filter(|_| self.subject(subject).is_none());
             let bounds = restriction.bounds().into_iter();
             let bounds: Vec<_> = bounds
@@ -247,6 +261,7 @@ impl<'a> Estimator<'a> {
             }
         }
         share
+            * keys.iter().map(|(table, shares)| of_key(shares, table.rows)).product::<f64>()
             * ranges
                 .into_iter()
                 .map(|(subject, bounds)| self.range(subject, bounds))

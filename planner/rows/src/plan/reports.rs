@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorate_bind::tree::{Op, Rel};
+use quorate_bind::tree::{Expr, Kind, Op, Rel};
 
 use super::cost::Want;
 use super::physical::Planner;
@@ -14,9 +14,9 @@ use super::{Node, Plan};
 use crate::Engine;
 
 /// The cost from which on a join is a report.
-const REPORT_COST_MIN: f64 = 500_000.0;
+const REPORT_COST_MIN: f64 = 200_000.0;
 /// How much more a look-up costs in a report.
-pub(super) const LOOKUP_WEIGHT: f64 = 16.0;
+pub(super) const LOOKUP_WEIGHT: f64 = 32.0;
 /// The rows from which on a scan runs on all cores.
 pub(super) const LONG_SCAN_ROWS: f64 = 50_000.0;
 /// The cached bytes that a key or a value is taken to have.
@@ -36,6 +36,12 @@ impl Plan {
     }
 }
 
+/// Whether an expression is a subquery whose result differs between rows.
+fn is_correlated(expr: &Expr) -> bool {
+    let Kind::Subquery(query) = &expr.kind else { return false };
+    !expr.args.is_empty() || !query.outer_columns().is_empty()
+}
+
 /// The bytes of columns that a plan's long scans need; `None` if the engine cannot run one of
 /// them, or one of the large hash joins.
 #[recursive::recursive]
@@ -43,7 +49,11 @@ fn cached_bytes(plan: &Plan, engine: &dyn Engine) -> Option<f64> {
     let inputs = match (&plan.node, plan.inputs.as_slice()) {
         (Node::Scan(scan), _) if scan.reads_rows() && plan.is_long() => {
             let bytes = (scan.table.columns.len() + 1) as f64 * CACHED_VALUE_BYTES;
-            return engine.runs(plan).then_some(plan.cost.total * bytes);
+            // The row executor sends such a filter to the data once it has the subquery's result.
+            let is_constant = |one: &Expr| !one.contains(&is_correlated);
+            let travels =
+                scan.filter.iter().any(Expr::has_subquery) && scan.filter.iter().all(is_constant);
+            return (engine.runs(plan) || travels).then_some(plan.cost.total * bytes);
         }
         (Node::Op(Op::Join(..)), [_, Plan { node: Node::Hashed { .. }, inputs, .. }])
             if inputs[0].rows >= LONG_SCAN_ROWS && !engine.runs(plan) =>
