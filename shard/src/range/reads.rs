@@ -245,24 +245,10 @@ impl Replica {
             Ok(begun) => begun,
             Err(wait) => return Ok(wait),
         };
-        let mut values = Vec::with_capacity(request.keys.len());
-        let snapshot = self.node.engine.snapshot();
-        let at = self.at(&begun);
-        let mut obstacle = None;
-        let take = |key, read| {
-            match read {
-                Read::Value(value) => values.push(read_value(value, false)),
-                Read::Older(value) => values.push(read_value(value, true)),
-                Read::Blocked(why) => obstacle = Some((key, why)),
-            }
-            obstacle.is_none()
+        let values = match self.current_values(&request.keys, &begun) {
+            Some(values) => values,
+            None => self.values_in_snapshot(&request.keys, &begun)?,
         };
-        mvcc::get_each(&*snapshot, &request.keys, &at, take).map_err(|e| self.broken(&e))?;
-        drop(snapshot);
-        if let Some((key, why)) = obstacle {
-            self.still_may(&begun)?;
-            return Err(self.blocked(key, why));
-        }
         if let Some(wait) = self.end(&begun, epoch, what)? {
             return Ok(wait);
         }
@@ -273,6 +259,40 @@ impl Replica {
             behind = self.rows_behind(epoch, request, entries);
         }
         Ok(Attempt::Done(Answer::Read(pb::ReadResponse { values, behind })))
+    }
+
+    /// Reads keys whose current versions all answer the read, through the row cache.
+    fn current_values(&self, keys: &[Bytes], begun: &Begun) -> Option<Vec<pb::ReadValue>> {
+        (matches!(begun.leave, Leave::Lease { .. }) && begun.decided.is_empty()).then_some(())?;
+        let read_ts = begun.window.read_ts;
+        let values = mvcc::visible_versions(&*self.node.engine.current(), keys, read_ts)?;
+        // Rule R5. The watermark is loaded after the look-ups.
+        (!values.contains(&None) || read_ts >= self.at(begun).delete_watermark)
+            .then(|| values.into_iter().map(|value| read_value(value, false)).collect())
+    }
+
+    fn values_in_snapshot(
+        &self,
+        keys: &[Bytes],
+        begun: &Begun,
+    ) -> Result<Vec<pb::ReadValue>, pb::RangeError> {
+        let mut values = Vec::with_capacity(keys.len());
+        let snapshot = self.node.engine.snapshot();
+        let at = self.at(begun);
+        let mut obstacle = None;
+        let take = |key, read| {
+            match read {
+                Read::Value(value) => values.push(read_value(value, false)),
+                Read::Older(value) => values.push(read_value(value, true)),
+                Read::Blocked(why) => obstacle = Some((key, why)),
+            }
+            obstacle.is_none()
+        };
+        mvcc::get_each(&*snapshot, keys, &at, take).map_err(|e| self.broken(&e))?;
+        drop(snapshot);
+        let Some((key, why)) = obstacle else { return Ok(values) };
+        self.still_may(begun)?;
+        Err(self.blocked(key, why))
     }
 
     /// Reads a key whose current version answers the read. One look-up needs no snapshot.

@@ -19,6 +19,7 @@ pub mod maintain;
 pub mod mem;
 pub mod rocks;
 mod rocks_files;
+mod rocks_folder;
 mod rocks_iter;
 mod row_cache;
 

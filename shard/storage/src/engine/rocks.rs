@@ -38,6 +38,8 @@ use super::background::{BACKGROUND_JOBS, start_compaction_threads};
 use super::block_cache::BlockCache;
 use super::columns::ColumnCache;
 use super::gaps::Gaps;
+use super::rocks_files::storage;
+use super::rocks_folder::check_folder;
 use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded, learn_gap_at};
 use super::row_cache::RowCache;
 use super::safe_points::SafePointTable;
@@ -153,10 +155,6 @@ impl fmt::Debug for RocksEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "RocksEngine({})", self.db.path().display())
     }
-}
-
-pub(super) fn storage(error: rocksdb::Error) -> EngineError {
-    EngineError::Storage(error.into_string())
 }
 
 impl RocksEngine {
@@ -310,6 +308,25 @@ impl RocksEngine {
         Ok(())
     }
 
+    /// Passes the values of those keys that exist to `read`, each with the place of its key.
+    fn get_each(
+        &self,
+        cf: Cf,
+        keys: &[impl AsRef<[u8]>],
+        options: &ReadOptions,
+        read: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<(), EngineError> {
+        self.reads.fetch_add(keys.len() as u64, Ordering::Relaxed);
+        let family = self.family(cf);
+        for (first, some) in (0..).step_by(KEYS_AT_ONCE).zip(keys.chunks(KEYS_AT_ONCE)) {
+            let values = self.db.batched_multi_get_cf_opt(family, some, false, options);
+            for (place, value) in (first..).zip(values) {
+                value.map_err(storage)?.into_iter().for_each(|value| read(place, &value));
+            }
+        }
+        Ok(())
+    }
+
     /// The path of a new file for an ingestion.
     fn next_file(&self) -> PathBuf {
         let number = self.writes.fetch_add(1, Ordering::Relaxed);
@@ -336,57 +353,6 @@ impl RocksEngine {
     fn int_property(&self, cf: Cf, name: &properties::PropName) -> u64 {
         let value = self.db.property_int_value_cf(self.family(cf), name);
         value.ok().flatten().unwrap_or(0)
-    }
-}
-
-/// Refuses a foreign folder before RocksDB writes into it. Returns whether the folder is new.
-fn check_folder(dir: &Path) -> Result<bool, EngineError> {
-    let failed = |e: std::io::Error| EngineError::Storage(format!("{}: {e}", dir.display()));
-    fs::create_dir_all(dir).map_err(failed)?;
-    if !dir.join("CURRENT").exists() {
-        let mut others = fs::read_dir(dir).map_err(failed)?;
-        // Leftovers of an open that a crash interrupted are RocksDB's own.
-        let foreign = others.find_map(|entry| {
-            let name = entry.ok()?.file_name().into_string().ok()?;
-            let ours = ["LOG", "LOCK", "IDENTITY", "MANIFEST-", "OPTIONS-"]
-                .iter()
-                .any(|prefix| name.starts_with(prefix))
-                || name.ends_with(".log")
-                || name.ends_with(".dbtmp");
-            (!ours).then_some(name)
-        });
-        return match foreign {
-            None => Ok(true),
-            Some(name) => Err(EngineError::WrongFolder(format!(
-                "{} is neither empty nor a Quorate data folder: it contains `{name}`",
-                dir.display()
-            ))),
-        };
-    }
-    let known = |name: &str| {
-        name == rocksdb::DEFAULT_COLUMN_FAMILY_NAME || Cf::ALL.iter().any(|cf| cf.name() == name)
-    };
-    let families = DB::list_cf(&Options::default(), dir).map_err(storage)?;
-    if families == [rocksdb::DEFAULT_COLUMN_FAMILY_NAME] {
-        // A foreign database, or ours if a crash came before the families were created.
-        let db = DB::open_for_read_only(&Options::default(), dir, false).map_err(storage)?;
-        let mut rows = db.raw_iterator();
-        rows.seek_to_first();
-        if rows.valid() {
-            return Err(EngineError::WrongFolder(format!(
-                "{} holds a RocksDB database that is not Quorate's",
-                dir.display()
-            )));
-        }
-        rows.status().map_err(storage)?;
-    }
-    match families.iter().find(|name| !known(name)) {
-        None => Ok(false),
-        Some(name) => Err(EngineError::WrongFolder(format!(
-            "{} has a column family `{name}`, which this release does not know: it was written \
-             by a newer release or is not Quorate's",
-            dir.display()
-        ))),
     }
 }
 
@@ -728,6 +694,33 @@ impl EngineSnapshot for RocksEngine {
         Ok(value.as_deref().map(read).is_some())
     }
 
+    fn read_each(
+        &self,
+        cf: Cf,
+        keys: &[Bytes],
+        read: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<(), EngineError> {
+        let mut misses = Vec::new();
+        let mut missed = Vec::new();
+        for (place, key) in keys.iter().enumerate() {
+            match (cf == Cf::Latest).then(|| self.rows.read(key, &mut |value| read(place, value))) {
+                Some(Ok(_)) => {}
+                cached => {
+                    misses.push((place, cached.and_then(Result::err)));
+                    missed.push(key);
+                }
+            }
+        }
+        // The absent keys of a load would push rows out of the cache.
+        self.get_each(cf, &missed, &self.reading, &mut |number, value| {
+            let (place, miss) = &mut misses[number];
+            miss.take()
+                .into_iter()
+                .for_each(|miss| self.rows.fill(miss, missed[number], Some(value)));
+            read(*place, value);
+        })
+    }
+
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         Box::new(PlainIter(self.db.raw_iterator_cf_opt(self.family(cf), bounded(lower, upper))))
@@ -761,16 +754,7 @@ impl EngineSnapshot for RocksSnapshot<'_> {
         keys: &[Bytes],
         read: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<(), EngineError> {
-        self.engine.reads.fetch_add(keys.len() as u64, Ordering::Relaxed);
-        let (db, family) = (&self.engine.db, self.engine.family(cf));
-        for (first, some) in (0..).step_by(KEYS_AT_ONCE).zip(keys.chunks(KEYS_AT_ONCE)) {
-            for (place, value) in
-                (first..).zip(db.batched_multi_get_cf_opt(family, some, false, &self.reading))
-            {
-                value.map_err(storage)?.into_iter().for_each(|value| read(place, &value));
-            }
-        }
-        Ok(())
+        self.engine.get_each(cf, keys, &self.reading, read)
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {

@@ -1,4 +1,4 @@
-//! Writes the sorted files that RocksDB ingests.
+//! Writes the sorted files that RocksDB ingests, and converts its errors.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -7,7 +7,6 @@ use std::path::Path;
 use bytes::Bytes;
 use rocksdb::{Options, SstFileWriter};
 
-use super::rocks::storage;
 use super::{Batch, EngineError};
 
 /// A file with a value of this size gets [`LARGE_VALUE_LAYOUT`].
@@ -16,6 +15,10 @@ pub(super) const LARGE_VALUE_BYTES: usize = 1 << 20;
 /// the file's first block, which is too large for the cache. Such an index has no partitions.
 const LARGE_VALUE_LAYOUT: &str = "block_based_table_factory={\
     index_type=kBinarySearchWithFirstKey;partition_filters=false;block_size=1}";
+
+pub(super) fn storage(error: rocksdb::Error) -> EngineError {
+    EngineError::Storage(error.into_string())
+}
 
 fn failed(path: &Path, error: &io::Error) -> EngineError {
     EngineError::Storage(format!("{}: {error}", path.display()))

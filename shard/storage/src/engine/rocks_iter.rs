@@ -6,7 +6,7 @@ use quorate_txn::keys::{before_columns, next_key, prefix_end};
 use rocksdb::{ColumnFamily, DB, DBRawIterator, ErrorKind, ReadOptions, Snapshot};
 
 use super::gaps::{Gaps, Knowledge};
-use super::rocks::storage;
+use super::rocks_files::storage;
 use super::{EngineError, EngineIter, KeySpan};
 
 /// The tombstones and replaced values that an iterator steps over before it looks for a gap. It is

@@ -333,6 +333,30 @@ fn reads_to_insert(engine: &RocksEngine, keys: impl Iterator<Item = Vec<u8>>) ->
 }
 
 #[test]
+fn rows_that_are_read_together_come_from_the_cache_until_they_change() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let engine = open(dir.path());
+    let keys = Vec::from_iter((0..300).map(|number| Bytes::from(row_key(0, number))));
+    let write = |keys: &[Bytes], value: &[u8]| {
+        let mut batch = Batch::new();
+        keys.iter().for_each(|key| batch.put(Cf::Latest, key, value));
+        engine.write(&batch).expect("writes");
+    };
+    let reads_and_new_rows = || {
+        let before = engine.metrics().reads;
+        let mut new = Vec::new();
+        let mut take = |place, value: &[u8]| new.extend((value == b"new").then_some(place));
+        engine.current().read_each(Cf::Latest, &keys, &mut take).expect("reads");
+        new.sort_unstable();
+        (engine.metrics().reads - before, new)
+    };
+    write(&keys[1..], b"old");
+    assert_eq!([reads_and_new_rows(), reads_and_new_rows()], [(300, vec![]), (1, vec![])]);
+    write(&keys[..2], b"new");
+    assert_eq!([reads_and_new_rows(), reads_and_new_rows()], [(1, vec![0, 1]), (0, vec![0, 1])]);
+}
+
+#[test]
 fn keys_that_are_appended_to_prefixes_are_known_to_be_absent() {
     let dir = tempfile::tempdir().expect("a folder");
     let engine = open(dir.path());

@@ -26,7 +26,7 @@ use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::apply::ViewError;
 use quorate_txn::leader::{DecidedLock, Window};
 use quorate_txn::state::{DecodeError, Lock};
-pub use read::{get, get_each, visible_version};
+pub use read::{get, get_each, visible_version, visible_versions};
 pub use scan::{ScanEnd, ScanLimits, ScanRequest, ended, scan};
 pub use version::{commit_ts_of, encode_version, row_bytes};
 pub use view::{EngineView, Prepared, apply_mutations};

@@ -42,6 +42,40 @@ pub fn visible_version(
     visible
 }
 
+/// Copies about so many values. Short ones share their allocations.
+fn shared_copies(count: usize) -> impl FnMut(&[u8]) -> Bytes {
+    let mut buffer = BytesMut::new();
+    move |value| {
+        if buffer.capacity() < value.len() {
+            buffer = BytesMut::with_capacity(value.len().max(64 * count.min(64)));
+        }
+        buffer.extend_from_slice(value);
+        buffer.split().freeze()
+    }
+}
+
+/// Like [`visible_version`], for many keys. `None` if that is the result for any of them.
+pub fn visible_versions(
+    view: &dyn EngineSnapshot,
+    keys: &[Bytes],
+    read_ts: Timestamp,
+) -> Option<Vec<Option<Bytes>>> {
+    if let [key] = keys {
+        return Some(vec![visible_version(view, key, read_ts)?]);
+    }
+    let mut all = vec![None; keys.len()];
+    let mut copy = shared_copies(keys.len());
+    let mut are_visible = true;
+    let mut take = |place: usize, bytes: &[u8]| {
+        let visible =
+            |version: VersionRef<'_>| (version.commit_ts <= read_ts).then(|| copy(version.value));
+        all[place] = read_version(bytes, visible).ok().flatten();
+        are_visible &= all[place].is_some();
+    };
+    view.read_each(Cf::Latest, keys, &mut take).ok()?;
+    are_visible.then_some(all)
+}
+
 /// Reads many keys at `at`, and passes each with its result to `take` until that returns false.
 ///
 /// # Errors
@@ -56,15 +90,8 @@ pub fn get_each<'k>(
         take(key, get(view, key, at)?);
         return Ok(());
     }
-    let (mut all, mut buffer) = (Vec::from_iter(keys.iter().map(|_| None)), BytesMut::new());
-    // Short values share their allocations.
-    let mut copy = |value: &[u8]| {
-        if buffer.capacity() < value.len() {
-            buffer = BytesMut::with_capacity(value.len().max(64 * keys.len().min(64)));
-        }
-        buffer.extend_from_slice(value);
-        buffer.split().freeze()
-    };
+    let mut all = Vec::from_iter(keys.iter().map(|_| None));
+    let mut copy = shared_copies(keys.len());
     view.read_each(Cf::Latest, keys, &mut |place, bytes| {
         all[place] = Some(Current::of(bytes, at, &mut copy))
     })
