@@ -112,7 +112,7 @@ pub enum GatewayResult {
     Part(Vec<pb::Write>),
     /// The next part has rows of one index and is worth a reservation. It was not read.
     Span {
-        /// Its first and its last key, with the earliest read.
+        /// The first and the last key, with the earliest read.
         bounds: Vec<pb::Write>,
         /// The size of its rows.
         bytes: usize,

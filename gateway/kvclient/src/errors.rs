@@ -328,6 +328,9 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
             | Kind::WrongCluster(_),
         ) => SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
             .with_detail(text),
+        Some(Kind::Invalid(pb::Invalid { is_too_large: true })) => {
+            SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+        }
         Some(Kind::Invalid(_)) | None => SqlError::internal(text),
     }
 }

@@ -5,8 +5,8 @@
 //!
 //! Runs are merged eight at a time, so a look-up visits a few dozen of them at most. Each added run
 //! pays for a bounded piece of that work, so no call takes long. The memory is about two bytes for
-//! each key: a Bloom filter, and the first key of each block. Runs that follow each other are joined
-//! instead, so ascending keys are written once.
+//! each key: a Bloom filter, and the first key of each block. Runs that follow each other are
+//! joined instead, so ascending keys are written once.
 //!
 //! A [`Fifo`] keeps records in the order of their arrival instead.
 //!

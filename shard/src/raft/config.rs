@@ -91,6 +91,8 @@ const _: () = assert!(
     FRAME_BYTES_MAX <= MESSAGE_BYTES_MAX / 4,
     "a frame passes the limit of the stream between nodes"
 );
+/// The largest entry. The rest of a message has the bounds of its range.
+pub const ENTRY_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (1 << 20);
 /// Bytes of entries a leader holds uncommitted; then proposals are refused as busy.
 pub const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of committed entries applied in one go.

@@ -237,6 +237,9 @@ pub enum ProposeError {
     /// Too much is waiting to be committed.
     #[error("too many proposals are waiting")]
     Busy,
+    /// No follower could receive the entry, so the log would end there.
+    #[error("a key or a row is too large to be replicated")]
+    TooLarge,
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopped,

@@ -16,6 +16,10 @@ use super::requests::now;
 use crate::engine::{Cf, Engine, EngineError, KeySpan};
 use crate::mvcc::commit_ts_of;
 
+/// The most bytes of a file with its bounds. It has a large key several times, and would outgrow a
+/// log entry before its rows do.
+const FILE_BYTES_MAX: usize = 16 << 20;
+
 /// An ingestion that is in flight and not yet proposed. Dropping it frees its span.
 pub(super) struct Admitted {
     pub replica: Arc<Replica>,
@@ -31,6 +35,9 @@ pub(super) fn build(
     engine: &dyn Engine,
     command: &pb::IngestCommand,
 ) -> Result<Option<pb::SortedFile>, EngineError> {
+    if command.rows.len() > FILE_BYTES_MAX {
+        return Ok(None);
+    }
     let (rows, row_bytes) = versions_of(command);
     let Some(KeySpan { start, end }) =
         rows.span_of_sorted().filter(|_| engine.is_worth_a_file(&rows))
@@ -38,6 +45,9 @@ pub(super) fn build(
         return Ok(None);
     };
     let content = engine.build_file(&rows)?;
+    if content.len() + start.len() + end.len() > FILE_BYTES_MAX {
+        return Ok(None);
+    }
     let crc32 = crc32fast::hash(&content);
     Ok(Some(pb::SortedFile { content, crc32, start, end, rows: rows.len() as u64, row_bytes }))
 }
@@ -45,7 +55,8 @@ pub(super) fn build(
 impl Admitted {
     /// Builds the file, proposes it, and waits until it is applied.
     pub async fn replicate(mut self, deadline: Instant) -> Outcome {
-        let (engine, command) = (self.replica.node.engine.clone(), self.command.clone());
+        let engine = self.replica.node.engine.clone();
+        let command = self.command.clone();
         let (sender, built) = oneshot::channel();
         // The caller may have stopped waiting.
         let work = move || drop(sender.send(build(&*engine, &command)));

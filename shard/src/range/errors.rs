@@ -18,7 +18,7 @@ pub fn response(outcome: Outcome) -> pb::RangeResponse {
 
 /// The sender's bug, or bytes that do not decode.
 pub fn invalid(why: impl Into<String>) -> pb::RangeError {
-    pb::RangeError::new(Kind::Invalid(pb::Invalid {}), why)
+    pb::RangeError::new(Kind::Invalid(pb::Invalid::default()), why)
 }
 
 /// Try again here after a while.
@@ -96,6 +96,9 @@ pub fn not_proposed(range: RangeId, why: ProposeError) -> pb::RangeError {
     match why {
         ProposeError::NotLeader { leader } => not_leader(range, leader, None),
         ProposeError::NoReplica => not_leader(range, None, None),
+        ProposeError::TooLarge => {
+            pb::RangeError::new(Kind::Invalid(pb::Invalid { is_too_large: true }), why.to_string())
+        }
         ProposeError::NotYet | ProposeError::Busy | ProposeError::Stopped => {
             unavailable(format!("{range}: {why}"))
         }

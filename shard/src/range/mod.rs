@@ -50,6 +50,7 @@ pub mod replica;
 mod requests;
 mod room;
 mod sizes;
+mod urgency;
 mod writes;
 
 pub use abandoned_txns::SweepCursor;

@@ -459,7 +459,7 @@ impl Replica {
     ) -> Result<oneshot::Receiver<Body>, pb::RangeError> {
         use pb::command::Body::{Freeze, Split};
         let (term, split) = (command.term, matches!(command.body, Some(Split(_) | Freeze(_))));
-        let urgency = super::writes::urgency_of(&command, core);
+        let urgency = super::urgency::urgency_of(&command, core.leader.as_ref());
         command.epoch_version = core.version();
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let (answer, outcome) = oneshot::channel();

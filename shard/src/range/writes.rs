@@ -27,7 +27,6 @@ use super::replica::{Core, Replica, floors_of, format_of, span_of};
 use super::requests::{Attempt, now};
 use crate::engine::View;
 use crate::mvcc::EngineView;
-use crate::raft::Urgency;
 
 /// What is known of an attempt to propose.
 #[expect(clippy::large_enum_variant, reason = "made once a request and taken apart at once")]
@@ -53,22 +52,6 @@ type Touched<'a> = (&'a [&'a Bytes], &'a [pb::ReadCheck], bool);
 
 /// The most keys of a write that is tested without a snapshot, and so through the row cache.
 const SHORT_KEYS_MAX: usize = 512;
-/// The most keys of a resolve that waits for the next proposal.
-const LATER_KEYS_MAX: usize = 100;
-
-/// Rule P10: no client waits for the resolve of a few rows, so it rides on the next proposal.
-pub(super) fn urgency_of(command: &pb::Command, core: &Core) -> Urgency {
-    let Some(Command::Resolve(pb::ResolveCommand { keys, .. })) = &command.body else {
-        return Urgency::Now;
-    };
-    let has_parts = core.leader.as_ref().is_some_and(LeaderState::has_parts);
-    let are_rows = keys.first().is_some_and(|key| keys::table_and_index(key).is_some());
-    if are_rows && keys.len() <= LATER_KEYS_MAX && !has_parts {
-        Urgency::Later
-    } else {
-        Urgency::Now
-    }
-}
 
 impl Replica {
     pub(crate) async fn prepare(
@@ -189,8 +172,9 @@ impl Replica {
             Admission::Propose { ticket, body: Command::Ingest(command) }
                 if Feature::BuiltFiles.is_in(format_of(&core.state)) =>
             {
-                let (replica, version, ticket) = (self.clone(), core.version(), Some(ticket));
-                let admitted = Admitted { replica, term, version, ticket, command };
+                let replica = self.clone();
+                let version = core.version();
+                let admitted = Admitted { replica, term, version, ticket: Some(ticket), command };
                 Ok(Proposed::Admitted(Box::new(admitted)))
             }
             Admission::Propose { ticket, mut body } => {

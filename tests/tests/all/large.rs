@@ -108,6 +108,19 @@ async fn a_statement_that_spills_keeps_its_constraints_and_savepoints() {
     assert_eq!(count(&other, "t WHERE length(v) = 20000 AND id <= 990 AND p = id % 2").await, 990);
 }
 
+/// A commit has the first key of its transaction several times.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_no_message_can_carry_is_refused_and_its_range_goes_on() {
+    let _permit = permit::busy().await;
+    let cluster = Cluster::steady().await;
+    let client = connect(&cluster.url(0)).await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, v text)").await;
+    run(&client, "INSERT INTO t VALUES (1, repeat('k', 24 << 20))").await;
+    assert_eq!(refusal(&client, "CREATE INDEX ON t (v)").await, "54000");
+    run(&client, "INSERT INTO t VALUES (2, 'short')").await;
+    assert_eq!(count(&client, "t").await, 2);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn indexes_rewrites_and_templates_are_ingested() {
     let database = Database::create().await;

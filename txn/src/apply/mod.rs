@@ -312,7 +312,7 @@ impl Applied {
 
 /// The error for bytes or combinations no correct sender sends.
 pub fn invalid(why: impl Into<String>) -> pb::RangeError {
-    pb::RangeError::new(pb::range_error::Kind::Invalid(pb::Invalid {}), why)
+    pb::RangeError::new(pb::range_error::Kind::Invalid(pb::Invalid::default()), why)
 }
 
 /// The transaction of a command.

@@ -29,7 +29,7 @@ pub(super) struct Spilled {
     /// No spilled write has a later command.
     newest: CommandId,
     /// Each key of each run is in one of them. The oldest run comes first.
-    stretches: Arc<Vec<Stretch>>,
+    stretches: Option<Arc<Vec<Stretch>>>,
 }
 
 /// The versions among a key's records that were not undone. The files have checksums, so the
@@ -60,6 +60,10 @@ impl Spilled {
         self.files.bytes()
     }
 
+    fn stretches_mut(&mut self) -> &mut Vec<Stretch> {
+        Arc::make_mut(self.stretches.get_or_insert_default())
+    }
+
     /// Writes a run. `newest` is the current command.
     pub fn add<'a>(
         &mut self,
@@ -86,7 +90,7 @@ impl Spilled {
         }
         self.files.add(run)?;
         self.newest = newest;
-        Arc::make_mut(&mut self.stretches).extend(Stretch::all_of(writes, newest));
+        self.stretches_mut().extend(Stretch::all_of(writes, newest));
         Ok(())
     }
 
@@ -99,7 +103,7 @@ impl Spilled {
             self.undone.retain(|earlier| *earlier.start() < first);
             self.undone.push(first..=last);
             self.newest = CommandId(first.0 - 1);
-            let recent = Arc::make_mut(&mut self.stretches).iter_mut().rev();
+            let recent = self.stretches_mut().iter_mut().rev();
             let undone = recent.take_while(|stretch| stretch.newest >= first);
             undone.for_each(|stretch| stretch.has_only_rows = false);
         }
@@ -126,7 +130,7 @@ impl Spilled {
         (!self.files.is_empty()).then(|| SpilledWrites {
             entries: self.files.entries(start, end, reverse),
             undone: self.undone.clone(),
-            stretches: self.stretches.clone(),
+            stretches: self.stretches.clone().unwrap_or_default(),
         })
     }
 }

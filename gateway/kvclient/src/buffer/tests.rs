@@ -281,12 +281,14 @@ proptest! {
         let all = Vec::from_iter(SpilledWrites::merged(spilled, later).map(Result::unwrap));
         prop_assert!(spans.is_sorted_by(|one, next| one.last < next.first));
         for span in spans {
-            let inside = all.iter().filter(|write| (&span.first..=&span.last).contains(&&write.key));
-            let bytes: usize = inside.clone().map(|write| write.key.len() + write.value.len()).sum();
+            let keys = &span.first..=&span.last;
+            let inside = all.iter().filter(|write| keys.contains(&&write.key));
+            let bytes = inside.clone().map(|write| write.key.len() + write.value.len());
             let read_at = inside.clone().map(|write| ts(write.read_at)).filter(|at| !at.is_zero());
             prop_assert!(inside.clone().all(|write| !write.delete));
             prop_assert_eq!(before_columns(&span.first), before_columns(&span.last));
-            prop_assert_eq!((inside.count(), bytes, read_at.min()), (span.keys, span.bytes, span.read_at));
+            prop_assert_eq!((inside.count(), bytes.sum::<usize>()), (span.keys, span.bytes));
+            prop_assert_eq!(read_at.min(), span.read_at);
         }
     }
 }

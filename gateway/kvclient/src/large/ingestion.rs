@@ -59,7 +59,7 @@ impl Ingestion {
 
     /// Adds a row whose key is above the earlier ones. Returns whether a file was sent.
     pub async fn push(&mut self, key: &[u8], value: &[u8]) -> SqlResult<bool> {
-        let is_full = self.file.rows.len() + value.len() > self.file_bytes;
+        let is_full = self.file.rows.len() + key.len() + value.len() > self.file_bytes;
         let begins_file = is_full || !key.starts_with(&self.file.index_prefix);
         if begins_file {
             self.send_file().await?;

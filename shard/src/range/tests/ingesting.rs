@@ -122,6 +122,14 @@ async fn a_replay_stores_a_file_again_only_if_some_of_its_rows_are_gone() {
     assert!(bench.replica.apply_ingest(&built).is_err());
 }
 
+#[test]
+fn a_large_key_travels_once() {
+    let mut rows = Vec::new();
+    sorted_rows::push(&mut rows, &key(&"k".repeat(6 << 20)), b"");
+    let command = pb::IngestCommand { rows: rows.into(), commit_ts: 9, ..Default::default() };
+    assert_eq!(built_files::build(&MemEngine::new(), &command), Ok(None));
+}
+
 /// Rows that are worth a file.
 fn many_rows(bench: &Bench) -> Ask {
     let names = Vec::from_iter(('a'..='z').map(String::from));
