@@ -222,8 +222,9 @@ impl Table {
         let met = below.take_while(|(_, gap)| gap.end > span.start);
         for (start, gap) in Vec::from_iter(met.map(|(start, gap)| (start.clone(), gap.clone()))) {
             self.by_start.remove(&start);
-            self.add(start, Gap { end: span.start.clone(), ..gap.clone() });
-            self.add(span.end.clone(), gap);
+            // The bounds may be slices of a log entry with the whole file.
+            self.add(start, Gap { end: Bytes::copy_from_slice(&span.start), ..gap.clone() });
+            self.add(Bytes::copy_from_slice(&span.end), gap);
         }
     }
 
@@ -290,6 +291,16 @@ mod tests {
         let absent = (b'a'..=b'z').filter(|key| gaps.is_absent(&[*key])).map(char::from);
         assert_eq!(String::from_iter(absent), "abmnopqrstuvwy");
         assert_eq!(gaps.table.lock().by_start.len(), 3);
+    }
+
+    #[test]
+    fn the_gaps_around_a_file_do_not_keep_its_memory() {
+        let gaps = Gaps::default();
+        gaps.confirm(gaps.claim(&span("a", "z")).expect("is free"), &span("a", "z"));
+        let entry = Bytes::from(b"cm and a file".to_vec());
+        drop(gaps.fill_span(&KeySpan::new(entry.slice(..1), entry.slice(1..2))));
+        assert_eq!(gaps.table.lock().by_start.len(), 2);
+        assert!(entry.is_unique());
     }
 
     #[test]
