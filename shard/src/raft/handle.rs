@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::bounds::Bounds;
 use super::busy::Busy;
-use super::config::{ENTRY_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
+use super::config::UNCOMMITTED_BYTES_MAX;
 use super::held::{Proposal, Urgency};
 use super::machine::{
     ChangeError, GroupStatus, Handover, LeaseState, MachineFactory, ProposeError, ReplicaChange,
@@ -285,9 +285,6 @@ impl RaftHandle {
         }
         if !lease.serving || self.shared.deps.clock.physical() <= lease.propose_after {
             return Err(ProposeError::NotYet);
-        }
-        if data.len() > ENTRY_BYTES_MAX {
-            return Err(ProposeError::TooLarge);
         }
         let bytes = data.len() as u64;
         if !group.reserve(bytes, UNCOMMITTED_BYTES_MAX) {

@@ -25,6 +25,7 @@ use super::{ScanEngine, errors};
 use crate::disk::DiskGuard;
 use crate::engine::{Engine, KeySpan};
 use crate::mvcc::RecentDeletes;
+use crate::raft::config::ENTRY_BYTES_MAX;
 use crate::raft::{GroupShared, ProposeError, RaftHandle};
 
 /// A request that waits for an entry of the log.
@@ -467,8 +468,13 @@ impl Replica {
         let span = child_span!(&parent, "raft", node = self.node.id().0, range = self.range.0);
         command.traceparent = trace::traceparent(&span);
         core.waiters.insert(token, Waiter { ticket, split, answer, _span: span });
+        let data = command.encode_to_vec();
         let proposed = match self.node.raft() {
-            Some(raft) => raft.propose(self.range, term, token, command.encode_to_vec(), urgency),
+            // A sole replica sends no entry: a later follower begins with a snapshot above it.
+            _ if data.len() > ENTRY_BYTES_MAX && core.descriptor().replicas.len() > 1 => {
+                Err(ProposeError::TooLarge)
+            }
+            Some(raft) => raft.propose(self.range, term, token, data, urgency),
             None => Err(ProposeError::Stopped),
         };
         if let Err(why) = proposed {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::cluster::{Cluster, Demo, Options};
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
@@ -119,6 +119,17 @@ async fn a_key_that_no_message_can_carry_is_refused_and_its_range_goes_on() {
     assert_eq!(refusal(&client, "CREATE INDEX ON t (v)").await, "54000");
     run(&client, "INSERT INTO t VALUES (2, 'short')").await;
     assert_eq!(count(&client, "t").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sole_replica_stores_a_key_that_no_message_can_carry() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("it starts");
+    let client = connect(demo.url()).await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, v text)").await;
+    run(&client, "INSERT INTO t VALUES (1, repeat('k', 24 << 20))").await;
+    run(&client, "CREATE INDEX by_v ON t (v)").await;
+    assert_eq!(count(&client, "pg_indexes WHERE indexname = 'by_v'").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
