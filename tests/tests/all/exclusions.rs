@@ -4,7 +4,7 @@ use quorate_tests::bank;
 use quorate_tests::shared::Database;
 use tokio_postgres::Client;
 
-use crate::groups::text;
+use crate::groups::{text, wait_for_plan};
 
 const TABLE: &str = "CREATE TABLE booking (room int, stay int4range, name text,
     EXCLUDE USING gist (room WITH =, stay WITH &&), EXCLUDE (name WITH =)) WITH (shard_key = room)";
@@ -83,12 +83,8 @@ async fn a_policy_on_the_shard_key_reads_one_range_and_hides_values_in_errors() 
         text(&client, sql).await;
     }
     for (condition, rows) in [("id::text <> ''", 10), ("id = 57", 1)] {
-        let plan =
-            text(&client, &format!("EXPLAIN ANALYZE SELECT * FROM sale WHERE {condition}")).await;
-        assert!(
-            plan.contains("ranges=1,") && plan.contains(&format!("rows_read={rows}\n")),
-            "{plan}"
-        );
+        let query = format!("EXPLAIN ANALYZE SELECT * FROM sale WHERE {condition}");
+        wait_for_plan(&client, &query, &["ranges=1,", &format!("rows_read={rows}\n")]).await;
     }
     let error =
         client.batch_execute("INSERT INTO sale VALUES (7, 57)").await.expect_err("a duplicate");

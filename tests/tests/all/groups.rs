@@ -39,6 +39,17 @@ pub async fn text(client: &Client, sql: &str) -> String {
     answer.iter().filter_map(line).collect::<Vec<_>>().join("\n")
 }
 
+/// Repeats an `EXPLAIN ANALYZE` until it shows all parts. The cluster moves leaders at any time,
+/// and a call that finds a former leader or a split range counts too.
+pub async fn wait_for_plan(client: &Client, sql: &str, parts: &[&str]) {
+    wait_until_async(&format!("{sql} shows {parts:?}"), PATIENCE, async || {
+        let plan = text(client, sql).await;
+        println!("{plan}");
+        parts.iter().all(|part| plan.contains(part))
+    })
+    .await;
+}
+
 pub async fn refusal(client: &Client, sql: &str) -> String {
     sqlstate(&client.batch_execute(sql).await.expect_err(sql)).to_owned()
 }
@@ -59,9 +70,8 @@ async fn a_tenant_commits_in_one_range_and_moves_as_a_whole() {
     text(&client, "ALTER TABLE tenant SPLIT INTO 8").await;
     let change = "EXPLAIN ANALYZE WITH l AS (UPDATE line SET price = price WHERE tenant = 7), \
                   t AS (UPDATE tenant SET name = name WHERE id = 7) \
-                  UPDATE orders SET total = total + 1 WHERE tenant = 7";
-    let plan = text(&client, change).await;
-    assert!(plan.contains("Commit: ranges=1,"), "{plan}");
+                  UPDATE orders SET total = substr(code, 2)::int + 1 WHERE tenant = 7";
+    wait_for_plan(&client, change, &["Commit: ranges=1,"]).await;
 
     text(&client, "ALTER TABLE orders ISOLATE VALUES (7) TO NODE 3").await;
     let home = place(&client, "tenant", 7).await;
