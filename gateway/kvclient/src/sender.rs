@@ -451,6 +451,9 @@ impl Sender {
                             self.health.count_silent(route);
                         }
                         self.heal(route, node, e);
+                    } else if body.is_ok() && route.leader_node_id == 0 && !relay {
+                        // No error will name the leader, because the guess was right.
+                        self.cache.lock().set_leader(&route.range, Some(node));
                     }
                     body
                 };

@@ -132,6 +132,15 @@ async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
     assert_eq!(asked(), 1);
 }
 
+/// Only a route with a leader lets that node's sessions read and lock without a call.
+#[tokio::test]
+async fn a_route_without_a_leader_gets_the_node_that_answers() {
+    let (_, sender, request) = pair_led_by_the_first(&[1]);
+    sender.adopt(route(&[1], 0).descriptor.expect("it has one"), 0);
+    sender.settle(request, Duration::from_secs(5)).await.expect("the first node leads");
+    assert_eq!(sender.cached_route(b"k").map(|route| route.leader_node_id), Some(1));
+}
+
 /// After the loss of a region, a statement would wait for each of its nodes in turn.
 #[tokio::test]
 async fn a_node_that_misses_pings_is_not_probed_by_a_request() {
