@@ -84,6 +84,8 @@ pub struct StartConfig {
     pub postpones_splits: bool,
     /// Requests in a second at which a range is split.
     pub range_requests_max: u64,
+    /// Whether a range may get more requests than that, which then is the default number.
+    pub postpones_load_splits: bool,
     /// The maximum clock offset; `None` uses the cluster's.
     pub max_clock_offset: Option<Duration>,
     /// The newest storage format that the cluster may take.
@@ -247,6 +249,7 @@ impl StartConfig {
             ),
             range_bytes_max: args.range_bytes_max.or(file.range_bytes_max).unwrap_or(256 << 20),
             postpones_splits: args.range_bytes_max.or(file.range_bytes_max).is_none(),
+            postpones_load_splits: args.range_requests_max.or(file.range_requests_max).is_none(),
             range_requests_max: args
                 .range_requests_max
                 .or(file.range_requests_max)

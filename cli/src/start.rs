@@ -145,6 +145,7 @@ fn node_config(
     node.range_bytes_max = config.range_bytes_max;
     node.postpones_splits = config.postpones_splits;
     node.range_requests_max = config.range_requests_max;
+    node.postpones_load_splits = config.postpones_load_splits;
     node.max_clock_offset = config.max_clock_offset;
     node.format_max = config.max_format;
     if config.max_format.is_some_and(|format| format < MIXED_FORMAT_MIN) {

@@ -304,6 +304,8 @@ pub struct NodeConfig {
     pub postpones_splits: bool,
     /// Ranges with more client requests per second are split.
     pub range_requests_max: u64,
+    /// Whether such a range stays whole while many of its commits would cross the split.
+    pub postpones_load_splits: bool,
     /// How much of the disk stays free (rule S5).
     pub reserve: Reserve,
     /// The free space of a storage that is no folder; `None`: it never runs out.
@@ -351,6 +353,7 @@ impl NodeConfig {
             range_bytes_max: RANGE_BYTES_MAX_DEFAULT,
             postpones_splits: true,
             range_requests_max: RANGE_REQUESTS_MAX_DEFAULT,
+            postpones_load_splits: true,
             reserve: Reserve::Default,
             free_space: None,
             workers: crate::raft::config::workers_default(),

@@ -344,7 +344,7 @@ impl Node {
     }
 
     /// Splits ranges with more client requests than one leader should serve.
-    async fn split_busy(&self, busy: &mut HashMap<RangeId, u32>) {
+    pub(super) async fn split_busy(&self, busy: &mut HashMap<RangeId, u32>) {
         let now = self.ranges.clock.monotonic();
         let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE);
         let asked = led.map(|replica| (replica.load.a_second(now), replica));
@@ -358,8 +358,12 @@ impl Node {
                 continue;
             }
             let span = replica.span();
-            if let Some(key) = replica.load.middle().filter(|_| !is_one_bucket(&span)) {
-                let answer = self.split_at(&replica, beside_bucket(key, &span)).await;
+            let middle = replica.load.middle().filter(|_| !is_one_bucket(&span));
+            let Some(key) = middle.map(|key| beside_bucket(key, &span)) else { continue };
+            // Commits over two ranges would add more load than the split takes away.
+            let crossed = replica.commit_spans.crossings().percent_at(&key);
+            if !self.config.postpones_load_splits || crossed <= CROSSED_PERCENT_MAX {
+                let answer = self.split_at(&replica, key).await;
                 tracing::info!(range = %replica.range, requests, ?answer, "split by load");
             }
         }
