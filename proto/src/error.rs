@@ -56,6 +56,7 @@ pub enum RetryClass {
 
 impl pb::RangeError {
     /// An error of this kind.
+    #[cold]
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: Some(kind) }
     }

@@ -109,7 +109,7 @@ impl Admit for Admission {
         if let Some(table) = self.written(demands).find(|table| is_closed(table)) {
             return Err(messages::under_way(&table.name));
         }
-        self.privileges.check_needs(&demands.needs)?;
+        self.privileges.check_demands(demands)?;
         self.choose_locking(demands, txn);
         Ok(())
     }

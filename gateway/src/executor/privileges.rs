@@ -17,6 +17,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::copy::{Copy, Of};
 use quorate_planner::plan::Prepared;
+use quorate_planner::rows::Demands;
 
 use super::client::{Client, Hello};
 use super::settings::defs::{NO_ROLE, ROLE, SESSION_USER};
@@ -159,9 +160,9 @@ impl Privileges {
     pub(super) fn with(self, settings: &SessionSettings) -> Self {
         let cached = settings.cached();
         let id = |name: &String| role_id(&self.catalog, name, false);
-        let may_choose = self.catalog.access().is_superuser(self.login);
+        let may_choose = || self.catalog.access().is_superuser(self.login);
         let session_user =
-            cached.session_user.as_ref().filter(|_| may_choose).map_or(self.login, id);
+            cached.session_user.as_ref().filter(|_| may_choose()).map_or(self.login, id);
         let role = cached.role.as_ref().map_or(session_user, id);
         Self { session_user, role, ..self }
     }
@@ -228,6 +229,14 @@ impl Privileges {
         self.newer
             .iter()
             .try_for_each(|newer| newer.check_unrestricted_since(&self.catalog, self.role))
+    }
+
+    /// The same for the needs of a plan, which remembers its last check.
+    pub(super) fn check_demands(&self, demands: &Demands) -> Result<(), SqlError> {
+        match self.newer {
+            Some(_) => self.check_needs(&demands.needs),
+            None => demands.check_role(&self.catalog, self.role),
+        }
     }
 
     /// Checks that the current role may use the schema of a name.

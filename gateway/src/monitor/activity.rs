@@ -4,25 +4,22 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_planner::session::activity::{ActivityRow, CopyProgress};
-use tokio::sync::watch;
 
 /// The activity of one session.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Activity {
     row: Mutex<ActivityRow>,
     /// Whether the session must terminate.
-    ended: watch::Sender<bool>,
+    ended: AtomicBool,
+    /// The task of the session, which waits for that.
+    waker: AtomicWaker,
     /// Whether the session's statement must stop.
     cancelled: AtomicBool,
-}
-
-impl Default for Activity {
-    fn default() -> Self {
-        Self { row: Mutex::default(), ended: watch::Sender::new(false), cancelled: false.into() }
-    }
 }
 
 impl Activity {
@@ -101,19 +98,22 @@ impl Activity {
 
     /// Requests the termination of the session.
     pub fn end(&self) {
-        self.ended.send_replace(true);
+        self.ended.store(true, Ordering::SeqCst);
+        self.waker.wake();
     }
 
     /// Whether the session must terminate.
     pub fn is_ended(&self) -> bool {
-        *self.ended.borrow()
+        self.ended.load(Ordering::SeqCst)
     }
 
-    /// Waits until the session must terminate.
+    /// Waits until the session must terminate. Only its own task may wait.
     pub async fn ended(&self) {
-        let mut ended = self.ended.subscribe();
-        // The wait cannot fail, because `self` owns the sender.
-        let _ = ended.wait_for(|ended| *ended).await;
+        std::future::poll_fn(|cx| {
+            self.waker.register(cx.waker());
+            if self.is_ended() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 
     /// The session's row of `pg_stat_activity`.

@@ -1,10 +1,11 @@
 //! The costs of a node's statements, aggregated over statements that differ only in their values.
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher as _, DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use foldhash::quality::RandomState;
 use parking_lot::Mutex;
 use quorate_planner::catalog::sharding::advice::Advice;
 use quorate_planner::error::SqlState;
@@ -31,7 +32,9 @@ const VOTES_MAX: u32 = 3;
 /// The statements, by user, database and fingerprint.
 #[derive(Debug, Default)]
 pub struct Statements {
-    all: Mutex<HashMap<u64, Measured>>,
+    all: Mutex<HashMap<u64, Measured, RandomState>>,
+    /// Makes their keys, which differ between nodes.
+    hasher: RandomState,
     /// Some recent executions.
     pub samples: Samples,
 }
@@ -182,7 +185,7 @@ impl Statements {
         note: impl FnOnce(&mut Measured),
     ) -> u64 {
         let long = (text.len() > TEXT_MAX).then(|| beginning(text));
-        let key = hashed((user, database, long.unwrap_or(fingerprint)));
+        let key = self.hasher.hash_one((user, database, long.unwrap_or(fingerprint)));
         let mut all = self.all.lock();
         if let Some(known) = all.get_mut(&key) {
             if long.is_none() && took.as_secs_f64() * 1e3 > known.slowest() {

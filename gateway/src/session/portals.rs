@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
@@ -24,8 +25,8 @@ const PARAMS_BYTES_MAX: usize = 1 << 20;
 /// Named statements and portals; the empty name is the unnamed one.
 #[derive(Default)]
 pub struct Portals {
-    statements: HashMap<String, Arc<PreparedStatement>>,
-    portals: HashMap<String, Portal>,
+    statements: HashMap<String, Arc<PreparedStatement>, RandomState>,
+    portals: HashMap<String, Portal, RandomState>,
     /// The unnamed portal, which nearly every statement uses.
     unnamed: Option<Portal>,
     /// The formats of the last result.

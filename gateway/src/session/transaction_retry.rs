@@ -82,7 +82,6 @@ impl Session {
         formats: &Arc<[Format]>,
         given: Option<u64>,
     ) {
-        self.executor.statement_ended(0);
         let open = self.executor.txn.status() == Status::InTransaction;
         // After a function has changed the session, replayed statements would behave differently.
         let configured = self.executor.take_configured();

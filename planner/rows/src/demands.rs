@@ -1,9 +1,12 @@
 //! What a plan demands of the session that runs it.
 
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 use quorate_bind::tree::{Body, Bound};
 use quorate_catalog::kv::{LockStrength, TableMode};
 use quorate_catalog::policies::Viewer;
-use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::roles::privileges::{Need, check_needs};
 use quorate_catalog::tables::foreign_keys::referring_to_rows;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -27,6 +30,18 @@ pub struct Demands {
     pub locks: Option<LockStrength>,
     /// The relations that it uses, each with the mode of its table lock.
     pub relations: Vec<(ObjectId, TableMode)>,
+    /// The last successful check of the privileges, which must not change after it.
+    pub granted: Granted,
+}
+
+/// A catalog, and a role that has some privileges in it. A copy is empty.
+#[derive(Debug, Default)]
+pub struct Granted(Mutex<(Weak<CatalogSnapshot>, ObjectId)>);
+
+impl Clone for Granted {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 impl Demands {
@@ -43,6 +58,21 @@ impl Demands {
         }
     }
 
+    /// Checks the privileges of a role, unless the last check was the same.
+    ///
+    /// # Errors
+    /// `42501`
+    pub fn check_role(&self, catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> SqlResult<()> {
+        let is_known = |(known, known_role): &(Weak<CatalogSnapshot>, ObjectId)| {
+            known.as_ptr() == Arc::as_ptr(catalog) && *known_role == role
+        };
+        if !is_known(&self.granted.0.lock()) {
+            check_needs(catalog, role, &self.needs)?;
+            *self.granted.0.lock() = (Arc::downgrade(catalog), role);
+        }
+        Ok(())
+    }
+
     /// Checks a statement inside which the catalog has changed. It has written by the earlier
     /// definitions of its tables, and of those that their foreign keys lead to.
     ///
@@ -53,7 +83,7 @@ impl Demands {
         before: &CatalogSnapshot,
         after: &CatalogSnapshot,
     ) -> SqlResult<()> {
-        if before.stamp() == after.stamp() {
+        if std::ptr::eq(before, after) || before.stamp() == after.stamp() {
             return Ok(());
         }
         let mut left = self.tables.clone();

@@ -7,6 +7,8 @@ use crate::numeric::Numeric;
 use crate::{PgType, cell, text};
 
 const NUMERIC_NEGATIVE: u16 = 0x4000;
+/// So many groups of four digits fit an `i128`.
+const SHORT_GROUPS_MAX: usize = 9;
 const NUMERIC_NAN: u16 = 0xC000;
 const NUMERIC_INFINITY: u16 = 0xD000;
 const NUMERIC_NEGATIVE_INFINITY: u16 = 0xF000;
@@ -263,15 +265,23 @@ fn numeric_from_binary(bytes: &[u8]) -> SqlResult<Numeric> {
     if bytes.len() > 8 + count * 2 || i32::from(scale) > crate::numeric::SCALE_MAX {
         return Err(invalid());
     }
+    let group =
+        |i| part(4 + i).and_then(|group| (group <= 9999).then_some(group).ok_or_else(invalid));
+    let exponent = (weight + 1 - count as i32) * 4;
+    if count <= SHORT_GROUPS_MAX {
+        let append = |size: i128, i| group(i).map(|group| size * 10_000 + i128::from(group));
+        let size = (0..count).try_fold(0, append)?;
+        let places = exponent + i32::from(scale);
+        let shift = |power| if places < 0 { Some(size / power) } else { size.checked_mul(power) };
+        if let Some(size) = 10i128.checked_pow(places.unsigned_abs()).and_then(shift) {
+            let mantissa = if sign == NUMERIC_NEGATIVE { -size } else { size };
+            return Numeric::finite(mantissa.into(), scale.into());
+        }
+    }
     let mut digits = String::with_capacity(count * 4 + 2);
     for i in 0..count {
-        let group = part(4 + i)?;
-        if group > 9999 {
-            return Err(invalid());
-        }
-        digits.push_str(&format!("{group:04}"));
+        digits.push_str(&format!("{:04}", group(i)?));
     }
-    let exponent = (weight + 1 - count as i32) * 4;
     let sign = if sign == NUMERIC_NEGATIVE { "-" } else { "" };
     // The last group may reach beyond the greatest scale.
     let cut = usize::try_from(-exponent - crate::numeric::SCALE_MAX).unwrap_or(0);
@@ -340,6 +350,22 @@ mod tests {
             let mut out = Vec::new();
             numeric_to_binary(value.clone(), &mut out).expect("fits");
             prop_assert_eq!(numeric_from_binary(&out).expect("own bytes"), value);
+        }
+
+        #[test]
+        fn a_short_numeric_is_read_like_the_same_with_more_zeros(
+            groups in prop::collection::vec(0u16..10_000, 0..=SHORT_GROUPS_MAX),
+            (weight, is_negative, scale) in (-14i16..14, any::<bool>(), 0u16..50),
+        ) {
+            let read = |count: usize| {
+                let sign = if is_negative { NUMERIC_NEGATIVE } else { 0 };
+                let head = [count as u16, weight.cast_unsigned(), sign, scale];
+                let digits = groups.iter().copied().chain(std::iter::repeat(0)).take(count);
+                let words = head.into_iter().chain(digits);
+                numeric_from_binary(&Vec::from_iter(words.flat_map(u16::to_be_bytes)))
+            };
+            let shown = |count| read(count).map(|value| format!("{value:?}"));
+            prop_assert_eq!(shown(groups.len()), shown(SHORT_GROUPS_MAX + 1));
         }
 
         #[test]

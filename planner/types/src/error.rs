@@ -275,6 +275,9 @@ pub struct SqlError(Box<ErrorFields>);
 
 impl SqlError {
     /// An error with a message and nothing more.
+    // The compiler then keeps the code for errors apart from the code that usually runs.
+    #[cold]
+    #[inline(never)]
     pub fn new(sqlstate: SqlState, message: impl Into<String>) -> Self {
         Self(Box::new(ErrorFields {
             sqlstate,

@@ -102,13 +102,23 @@ impl Datum<'static> {
     pub const VOID: Self = Datum::Bytes(Cow::Borrowed(&[]));
 
     /// Overwrites the value, and reuses its buffer.
+    #[inline]
     pub fn assign(&mut self, value: &Datum<'_>) {
+        match *value {
+            Datum::Int(value) => *self = Datum::Int(value),
+            _ => self.assign_any(value),
+        }
+    }
+
+    fn assign_any(&mut self, value: &Datum<'_>) {
         match (&mut *self, value) {
             (Datum::Bytes(Cow::Owned(buffer)), Datum::Bytes(new)) => {
                 watchdog::progress(new.len());
                 buffer.clear();
                 buffer.extend_from_slice(new);
             }
+            (_, Datum::Null) => *self = Datum::Null,
+            (_, Datum::Decimal(value)) => *self = Datum::Decimal(*value),
             _ => *self = owned(value.borrowed()),
         }
     }

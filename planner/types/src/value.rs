@@ -39,17 +39,10 @@ pub fn value_bytes(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResul
 
 /// As few little-endian bytes as keep the sign.
 fn short_int(value: i128, out: &mut Vec<u8>) {
-    let bytes = value.to_le_bytes();
-    let fill = if value < 0 { 0xFF } else { 0 };
-    let mut length = 16;
-    while length > 0
-        && bytes[length - 1] == fill
-        && (length == 1 || bytes[length - 2] >> 7 == fill >> 7)
-        && !(length == 1 && value < 0)
-    {
-        length -= 1;
-    }
-    out.extend_from_slice(&bytes[..length]);
+    let repeated = if value < 0 { value.leading_ones() } else { value.leading_zeros() };
+    // One of those bits stays as the sign, and zero has no bytes.
+    let length = if value == 0 { 0 } else { (i128::BITS + 1 - repeated).div_ceil(8) };
+    out.extend_from_slice(&value.to_le_bytes()[..length as usize]);
 }
 
 /// An integer of as many bytes as most have.

@@ -441,6 +441,9 @@ impl Group {
     /// Rules L2 and L3: begins to serve once the first entry of the term is applied, the wait is
     /// over or was spared by a hand-over, and a majority has answered a round of this term.
     pub fn serve_if_due(&mut self, node: &NodeShared, now: Duration) {
+        if self.lead.as_ref().is_none_or(|lead| lead.caught_up && lead.serving) {
+            return;
+        }
         let end = self.lease_end(now);
         let applied_term = self.state.applied_term;
         let Some(lead) = self.lead.as_mut() else { return };

@@ -223,6 +223,11 @@ impl Executor {
                 self.settings.transaction_ended(true);
                 true
             }
+            State::Idle => {
+                self.settings.transaction_ended(true);
+                self.txn.locks.back_to(0);
+                true
+            }
             other => {
                 self.txn.state = other;
                 self.txn.in_block()

@@ -106,10 +106,12 @@ impl Usage {
                 catalog.with_partitions(table).iter().try_for_each(|table| table.check_usable())?;
             }
         }
-        let has_changes = catalog.linked(Link::Unfinished).next().is_some();
-        let written =
-            relations.iter().filter(|(_, mode)| has_changes && *mode == TableMode::RowExclusive);
-        let written = written.filter_map(|(id, _)| catalog.table_by_id(*id));
+        let may_be_closed = |table: &&Arc<TableDef>| {
+            (is_closed(table) || table.partitioning.is_some())
+                && catalog.linked(Link::Unfinished).next().is_some()
+        };
+        let written = relations.iter().filter(|(_, mode)| *mode == TableMode::RowExclusive);
+        let written = written.filter_map(|(id, _)| catalog.table_by_id(*id)).filter(may_be_closed);
         let closed =
             written.flat_map(|table| catalog.with_partitions(table)).find(|table| is_closed(table));
         if let Some(table) = &closed {

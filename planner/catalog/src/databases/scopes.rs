@@ -104,8 +104,7 @@ impl CatalogSnapshot {
     /// Extracts the catalog of one database from the whole. It is empty if the database does not
     /// exist.
     pub fn of(self: &Arc<Self>, home: &DatabaseName) -> Arc<Self> {
-        let mixed = self.kept_schemas().any(|def| def.name.database.as_deref().is_some());
-        if !mixed && home.is_none() {
+        if self.qualified_schemas.is_empty() && home.is_none() {
             return Arc::clone(self);
         }
         if let Some(known) = self.seen_from.lock().get(home) {

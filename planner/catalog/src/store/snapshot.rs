@@ -58,6 +58,8 @@ pub struct CatalogSnapshot {
     pub(crate) sequences: ById<SequenceDef>,
     pub(crate) views: ById<ViewDef>,
     pub(crate) schemas: ById<SchemaDef>,
+    /// The schemas whose names have a database.
+    pub(crate) qualified_schemas: RedBlackTreeSetSync<ObjectId>,
     /// The ids of schemas by their stored names.
     schema_names: HashTrieMapSync<String, ObjectId>,
     routines: ById<RoutineDef>,
@@ -176,6 +178,10 @@ impl CatalogSnapshot {
             }
             Object::Schema(def) => {
                 self.schema_names.insert_mut(def.name.stored(), id);
+                match def.name.database.as_deref() {
+                    Some(_) => self.qualified_schemas.insert_mut(id),
+                    None => _ = self.qualified_schemas.remove_mut(&id),
+                }
                 self.schemas.insert_mut(id, def);
             }
             Object::Routine(def) => {
@@ -222,6 +228,7 @@ impl CatalogSnapshot {
             }
             Object::Schema(def) => {
                 self.schema_names.remove_mut(&def.name.stored());
+                self.qualified_schemas.remove_mut(&id);
                 self.schemas.remove_mut(&id);
             }
             Object::Routine(def) => {

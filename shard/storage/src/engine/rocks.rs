@@ -344,7 +344,7 @@ impl RocksEngine {
         let (start, mut end) = (cf.bound(&span.start), cf.bound(&span.end));
         if end.is_empty() {
             // Above every key, deleted or not: the first byte of a key is a small tag.
-            end = self.above_all(cf, &Batch::new())?.max(vec![u8::MAX]).into();
+            end = vec![u8::MAX; 16].into();
         }
         let range = Range::new(&start, &end);
         Ok(self.db.get_approximate_sizes_cf(self.family(cf), &[range]).iter().sum())
