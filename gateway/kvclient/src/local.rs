@@ -6,11 +6,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_proto::{KeyRead, NodeService};
+use quorate_proto::{KeyRead, NodeService, TxnId};
 use quorate_txn::clock::Standing;
 
+use crate::KvClient;
 use crate::ranges::covers;
 use crate::sender::Sender;
+use crate::table_locks::TableLock;
 use crate::txn::Txn;
 
 /// More keys than these are read faster by one request.
@@ -45,6 +47,29 @@ impl Sender {
             return None;
         }
         Some(LocalRange { node: self.connector().node(this_node)?, range: route.range })
+    }
+}
+
+impl KvClient {
+    /// Reads the current value of a key as a transaction of its own, as if under these weak table
+    /// locks (rule R11). `None` if that needs a real transaction.
+    pub fn read_alone(&self, key: &Bytes, tables: &[TableLock]) -> Option<Option<Bytes>> {
+        let clock = self.clock();
+        // Read before the clock, so that a fault detected in between also covers this reading.
+        let times_off = clock.times_off();
+        let local = self.sender().local_range(key)?;
+        let exclusions = self.table_locks.exclusions_if_free(tables)?;
+        let read_ts = clock.now();
+        let value = local.node.read_now(&KeyRead {
+            range: local.name(),
+            key,
+            txn: TxnId::default(),
+            read_ts,
+            uncertain_upto: read_ts.bound_after(clock.max_offset()),
+            observed: read_ts,
+        })?;
+        (clock.times_off() == times_off && self.table_locks.exclusions() == exclusions)
+            .then_some(value)
     }
 }
 

@@ -38,7 +38,7 @@ impl Executor {
             statement_time_us: _, restart: _,
             // These are fixed, or caches and measurements.
             gateway: _, client: _, guest: _, surroundings: _, boundaries: _, forwarding: _,
-            recorder: _, row_numbers: _,
+            recorder: _, row_numbers: _, resolved: _,
         } = self;
         let (settings, sequences) = (settings.saved(), sequences.saved());
         Checkpoint {
@@ -104,7 +104,7 @@ impl Executor {
             restart: _,
             // Each node has its own.
             gateway: _, guest: _, planner_settings: _, surroundings: _, boundaries: _,
-            forwarding: _, recorder: _,
+            forwarding: _, recorder: _, resolved: _,
         } = self;
         let is_login = settings.cached().session_user.is_none();
         temporary.in_use.is_none()

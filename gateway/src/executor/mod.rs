@@ -8,6 +8,8 @@
 //! 4. [`RowSource`]: rows are pulled as the client takes them.
 //! 5. [`Executor::finish_implicit`]: the implicit transaction commits
 //!    ([`quorate_kvclient::commit`]) before success is reported to the client.
+//!
+//! A lone query for the row of one primary key skips steps 3 to 5 if it can (rule R11).
 
 mod admin;
 mod admission;
@@ -78,9 +80,10 @@ pub use settings::SessionSettings;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
 pub(crate) use settings::{CtidOutput, system_count, system_duration};
+pub(crate) use statement::by_key::KeyQuery;
 pub(crate) use statement::certainty::Restart;
 pub(crate) use statement::listed::Listed;
-use statement::planning::StatementPlanner;
+use statement::planning::{Resolved, StatementPlanner};
 pub use statement::prepared::PreparedStatement;
 use statement::surroundings::Surroundings;
 use temporary::Temporary;
@@ -145,6 +148,8 @@ pub struct Executor {
     releases: Arc<Releases>,
     /// The settings that plans depend on.
     planner_settings: Settings,
+    /// The path and the role in them.
+    resolved: Option<Resolved>,
     /// The circumstances of the running statement.
     situation: Situation,
     /// When the client's running statement began. The commands of its routines share the time.
@@ -249,6 +254,7 @@ impl Executor {
             advisory,
             row_numbers: Arc::default(),
             planner_settings,
+            resolved: None,
         }
     }
 
@@ -326,7 +332,7 @@ impl Executor {
         if let Some(open) = self.txn.open()
             && let Some(took) = self.recorder.end_statement(&open.txn)
         {
-            let touched = (&*open.txn, keys.as_deref().unwrap_or_default());
+            let touched = (open.txn.written_bytes(), keys.as_deref().unwrap_or_default());
             self.recorder.measure(&self.client, &self.settings, (took, rows), touched);
         }
     }
@@ -399,6 +405,7 @@ impl Executor {
             temporary: &self.temporary,
             txn: &mut self.txn,
             options: &mut self.planner_settings,
+            resolved: &mut self.resolved,
         }
     }
 

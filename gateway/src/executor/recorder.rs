@@ -90,13 +90,17 @@ impl Recorder {
 
     /// Starts a new timeline, unless the transaction is a retry of the current one.
     pub(super) fn begin_transaction(&mut self, is_retry: bool) {
+        self.begin_transaction_at((!is_retry).then(|| self.now()));
+    }
+
+    fn begin_transaction_at(&mut self, began: Option<Duration>) {
         self.writers.clear();
         self.written_bytes = 0;
-        if !is_retry {
+        if let Some(began) = began {
             // A transaction that has failed is counted now.
             self.count_end(Figure::Rollbacks);
             std::mem::swap(&mut self.previous, &mut self.current);
-            self.current.restart(self.gateway.kv().clock().monotonic());
+            self.current.restart(began);
         }
         self.is_open = true;
     }
@@ -114,13 +118,35 @@ impl Recorder {
 
     /// Records the start of a plan's execution.
     pub(super) fn begin_statement(&mut self, statement: &Statement, txn: &Txn, wants_keys: bool) {
-        (self.began, self.uncommitted) = (self.now(), None);
-        self.current.statement(self.began, &statement.text, txn.costs());
-        self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
-        self.is_sampled = self.gateway.cancels.statements.samples.is_due();
+        self.begin_statement_at(self.now(), statement, txn.costs());
         if self.is_sampled || wants_keys {
             txn.sample().begin();
         }
+    }
+
+    fn begin_statement_at(&mut self, began: Duration, statement: &Statement, costs: Costs) {
+        (self.began, self.uncommitted) = (began, None);
+        self.current.statement(began, &statement.text, costs);
+        self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
+        self.is_sampled = self.gateway.cancels.statements.samples.is_due();
+    }
+
+    /// Records a query by key that had no transaction, with its number of rows and its key.
+    pub(super) fn key_query(
+        &mut self,
+        (client, settings): (&Client, &SessionSettings),
+        (began, statement): (Duration, &Statement),
+        (rows, keys): (usize, &[Bytes]),
+    ) {
+        self.begin_transaction_at(Some(began));
+        self.begin_statement_at(began, statement, Costs::default());
+        let now = self.now();
+        let costs = Costs { ranges: 1, rpc_rounds: 1, rows_read: 1, ..Costs::default() };
+        self.current.ended(now, costs);
+        self.measure(client, settings, (now.saturating_sub(began), rows), (0, keys));
+        self.current.commit((now, costs), (now, costs), Ok(Committed::Nothing));
+        self.running = None;
+        self.count_end(Figure::Commits);
     }
 
     /// Records the start of a `COPY FROM`, which `pg_stat_statements` does not count.
@@ -138,13 +164,14 @@ impl Recorder {
         self.current.ended(self.now(), txn.costs())
     }
 
-    /// Reports the duration of the last statement, the rows it returned or changed, and its keys.
+    /// Reports the duration of the last statement, the rows it returned or changed, the size of the
+    /// transaction's writes, and the statement's keys.
     pub(super) fn measure(
         &mut self,
         client: &Client,
         settings: &SessionSettings,
         (took, rows): (Duration, usize),
-        (txn, keys): (&Txn, &[Bytes]),
+        (written_bytes, keys): (usize, &[Bytes]),
     ) {
         if client.is_internal {
             return;
@@ -158,7 +185,7 @@ impl Recorder {
         if self.is_sampled && !keys.is_empty() {
             statements.samples.add(self.now(), id, keys);
         }
-        let before = std::mem::replace(&mut self.written_bytes, txn.written_bytes());
+        let before = std::mem::replace(&mut self.written_bytes, written_bytes);
         let is_new = self.writers.len() < WRITERS_MAX && !self.writers.contains(&id);
         if self.written_bytes != before && is_new {
             self.writers.push(id);

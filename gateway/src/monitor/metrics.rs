@@ -66,6 +66,8 @@ pub struct SessionMetrics {
     pub forwarded: AtomicU64,
     /// The statements that were forwarded, and then had to run here.
     pub returned: AtomicU64,
+    /// The queries by key that needed no transaction.
+    pub key_reads: AtomicU64,
     errors: IntCounterVec,
     allocations: AtomicU64,
 }
@@ -87,6 +89,7 @@ impl Default for SessionMetrics {
             commits: histogram("commit_seconds", "How long commits took."),
             forwarded: AtomicU64::new(0),
             returned: AtomicU64::new(0),
+            key_reads: AtomicU64::new(0),
             errors,
             allocations: AtomicU64::new(0),
         }
@@ -148,6 +151,7 @@ impl Scrape {
                 count(&gateway.metrics.allocations),
                 "Allocations of sessions.",
             ),
+            ("key_reads", count(&gateway.metrics.key_reads), "Queries without a transaction."),
             ("reference_reads", count(&gateway.kv().copies.reads), "Reads of tables in memory."),
             ("forwarded_statements", count(&gateway.metrics.forwarded), "Run by other nodes."),
             ("returned_statements", count(&gateway.metrics.returned), "Forwarded in vain."),

@@ -14,6 +14,7 @@
 //!   the next batch is asked for when they are written out.
 
 pub(crate) mod applying;
+mod by_key;
 mod copying;
 mod extended;
 pub mod guests;
@@ -307,6 +308,10 @@ impl Session {
             },
             Request::Execute { portal, rows_max } => {
                 self.forget_last()?;
+                let is_alone = self.is_before_sync && self.executor.txn.is_idle();
+                if is_alone && self.answer_portal_by_key(&portal, out) {
+                    return Ok(());
+                }
                 self.execute_named(&portal, rows_max, out).await
             }
             Request::CloseStatement(name) => {

@@ -58,6 +58,10 @@ impl Session {
         out: &mut O,
     ) -> Result<(), Failure> {
         let idle = self.executor.txn.is_idle();
+        let is_alone = idle && self.is_text && !self.in_list;
+        if is_alone && prepared.may_read_by_key() && self.answer_by_key(prepared, &[], None, out) {
+            return Ok(());
+        }
         let outcome = self.run(prepared, Vec::new(), false, out).await?;
         self.put_reports(out)?;
         self.forget_statements();

@@ -134,13 +134,21 @@ impl Frame {
         (self.run, self.rows_read, self.ticks) = (Some(run), 0, 0);
     }
 
+    /// Copies the parameters of an execution that has no [`Run`].
+    pub(crate) fn set_params(&mut self, params: &[Datum<'static>]) {
+        for (slot, value) in self.params.iter().zip(params) {
+            self.values[slot.0 as usize].assign(value);
+        }
+    }
+
     /// Drops what an instance must not hold while it waits for its next execution.
     pub(crate) fn release(&mut self) {
         (self.run, self.account, self.row_ids) = (None, None, None);
         self.input.clear();
-        self.ahead.clear();
-        self.missed.clear();
-        self.renewals.clear();
+        // Clearing an empty tree is not free.
+        if !(self.ahead.is_empty() && self.missed.is_empty() && self.renewals.is_empty()) {
+            (self.ahead, self.missed, self.renewals) = Default::default();
+        }
         self.shared.iter_mut().for_each(Shared::release);
         for (value, is_constant) in self.values.iter_mut().zip(&self.is_constant) {
             if !is_constant {

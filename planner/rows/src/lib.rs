@@ -33,11 +33,14 @@ mod undecoded;
 pub mod write;
 
 pub use arena::Arena;
-pub use demands::Demands;
+pub use demands::{Demands, Granted};
 pub use detached::{Detached, Formula, Scalar};
-pub use executable::{Encoded, Encoder, Executable, Execution, Rows, supervised};
+pub use executable::{
+    Encoded, Encoder, Executable, Execution, KeyResult, Rows, Supervision, supervised,
+};
 pub use frame::{Frame, Reservation, RowBuffer, Slot};
 pub use host::{
     Engine, Firing, Nesting, Parallelism, Placement, Pushed, Reply, Returned, Run, SearchEffort,
     Session, Transition,
 };
+pub use ops::by_key::ReadKey;

@@ -21,12 +21,12 @@ use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_rows::explain::{Options, Report};
 use quorate_rows::plan::Variants;
 use quorate_rows::statistics::Basis;
-use quorate_rows::{Demands, Rows, Run};
+use quorate_rows::{Demands, KeyResult, ReadKey, Rows, Run, Supervision};
 use quorate_syntax::fingerprint::Literal;
 use quorate_syntax::locking::LockStrength;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::{PgType, style};
+use quorate_types::{FormatSettings, PgType, style};
 
 use crate::session::SessionValues;
 
@@ -159,6 +159,47 @@ impl Prepared {
         self.plans.count()
     }
 
+    /// Whether the statement is a query for the row of one primary key, and does nothing else.
+    pub fn reads_by_key(&self) -> bool {
+        self.plans.first().reads_by_key()
+            && self.explain.is_none()
+            && self.tag.is_none()
+            && self.demands.locks.is_none()
+    }
+
+    /// Executes such a query without a transaction. `None` leaves it to [`Self::execute`], which
+    /// also reports any error.
+    pub fn read_by_key(
+        &self,
+        (params, lifted): (&[Datum<'static>], &[Literal]),
+        supervision: Supervision<'_>,
+        read: ReadKey<'_>,
+    ) -> Option<KeyResult> {
+        let params = params.get(..self.param_types.len()).filter(|_| self.reads_by_key())?;
+        if self.lifted_types.is_empty() {
+            return self.plans.read_by_key(params, supervision, read);
+        }
+        let mut params = params.to_vec();
+        self.add_lifted(&mut params, lifted, (supervision.style, supervision.now_us)).ok()?;
+        self.plans.read_by_key(&params, supervision, read)
+    }
+
+    /// Appends the values of the literals that the plan takes as parameters.
+    fn add_lifted(
+        &self,
+        params: &mut Vec<Datum<'static>>,
+        lifted: &[Literal],
+        (settings, now_us): (FormatSettings, i64),
+    ) -> SqlResult<()> {
+        if self.lifted_types.is_empty() {
+            return Ok(());
+        }
+        let mut values =
+            lifted.iter().zip(&self.lifted_types).map(|(literal, ty)| literal.value_as(*ty));
+        let read = || values.try_for_each(|value| value.map(|value| params.push(value)));
+        style::at(now_us, || style::with(settings, read))
+    }
+
     /// Executes the statement. `lifted` are the literals of its text.
     pub async fn execute(
         &self,
@@ -177,12 +218,7 @@ impl Prepared {
         }
         let key = params.pop_if(|_| self.current_of.is_some());
         params.truncate(declared);
-        if !self.lifted_types.is_empty() {
-            let mut values =
-                lifted.iter().zip(&self.lifted_types).map(|(literal, ty)| literal.value_as(*ty));
-            let read = || values.try_for_each(|value| value.map(|value| params.push(value)));
-            style::at(context.session.txn_time_us, || style::with(context.session.style, read))?;
-        }
+        self.add_lifted(&mut params, lifted, (context.session.style, context.session.txn_time_us))?;
         params.extend(key);
         let run = context.into_run();
         if let Some(options) = self.explain {

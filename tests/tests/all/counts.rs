@@ -15,12 +15,16 @@ const MEASUREMENTS: i32 = 12;
 
 /// Allocations of the session, calls to ranges, and reads of RocksDB at the leader and a follower.
 type Counts = [u64; 4];
+/// What a session may have used before, without paying for it in later statements.
+const FEATURES: &str = "SELECT pg_advisory_lock(1); SET application_name = 'counts';
+    CREATE SCHEMA tenant; SET search_path = tenant, public;
+    CREATE ROLE clerk; GRANT ALL ON stock TO clerk; SET ROLE clerk";
 
 /// The statements of each workload, which take a key, and their budget.
 const BUDGETS: [(&[&str], Counts); 4] = [
-    (&["SELECT n FROM stock WHERE id = $1"], [10, 0, 1, 0]),
-    (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [80, 1, 1, 0]),
-    (&["INSERT INTO orders VALUES ($1, 0)"], [75, 1, 2, 0]),
+    (&["SELECT n FROM stock WHERE id = $1"], [3, 0, 1, 0]),
+    (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [72, 1, 1, 0]),
+    (&["INSERT INTO orders VALUES ($1, 0)"], [69, 1, 2, 0]),
     (
         &[
             "BEGIN",
@@ -29,7 +33,7 @@ const BUDGETS: [(&[&str], Counts); 4] = [
             "INSERT INTO orders VALUES (-$1::int, 1)",
             "COMMIT",
         ],
-        [165, 1, 2, 0],
+        [137, 1, 2, 0],
     ),
 ];
 
@@ -92,6 +96,15 @@ async fn short_transactions_keep_their_budgets() {
         }
     }
     assert_eq!(beyond, []);
+
+    // A read by key begins no transaction (rule R11).
+    let (read, budget) = BUDGETS[0];
+    let key_reads = || crate::metrics::value_of(&cluster, leader, "quorate_key_reads");
+    client.batch_execute(FEATURES).await.expect(FEATURES);
+    let before = key_reads().await;
+    let counts = measure((&cluster, leader), &client, read).await;
+    assert!(counts.iter().zip(budget).all(|(count, most)| *count <= most), "{counts:?}");
+    assert!(key_reads().await - before >= u64::from(RUNS.unsigned_abs()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -38,6 +38,7 @@ mod functions;
 mod groups;
 mod harness;
 mod ignored;
+mod key_reads;
 mod large;
 mod limits;
 mod locales;

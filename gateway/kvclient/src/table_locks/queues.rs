@@ -138,6 +138,15 @@ impl Queues {
         true
     }
 
+    /// Whether no session holds or awaits a mode that conflicts with a lock.
+    pub fn is_free(&self, (tag, mode): super::TableLock) -> bool {
+        self.by_tag.get(&tag).is_none_or(|queue| {
+            let awaited = queue.waiters.iter().map(|waiter| waiter.request.mode);
+            let mut others = queue.modes_in_use().chain(awaited);
+            !others.any(|other| TableModes::of(other).conflict_with(mode))
+        })
+    }
+
     /// Whether a request is satisfied. If not, it keeps or gets a place in the queue.
     pub fn ask(
         &mut self,

@@ -165,6 +165,13 @@ impl LockService {
         self.state.lock().queues.strong_changes + self.epoch()
     }
 
+    /// [`Self::exclusions`], if these weak locks would be granted at once. Until the number
+    /// changes, no session has a lock that conflicts with them (rule R11).
+    pub(crate) fn exclusions_if_free(&self, locks: &[TableLock]) -> Option<u64> {
+        let queues = &self.state.lock().queues;
+        locks.iter().all(|lock| queues.is_free(*lock)).then(|| queues.strong_changes + self.epoch())
+    }
+
     /// Grants a request if nothing is in its way.
     pub(super) fn try_lock(&self, request: Request) -> bool {
         self.state.lock().queues.try_lock(request)

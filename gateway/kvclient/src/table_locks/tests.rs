@@ -1,16 +1,24 @@
 //! The order in which table locks are granted, and the locks of sessions on other nodes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
 use quorate_proto::pb::{self, TableLockWait};
+use quorate_proto::{CallError, Connector, KeyRead, NodeId, NodeService};
 use quorate_syntax::table_modes::TableMode::{self, *};
 use quorate_syntax::table_modes::TableModes;
+use quorate_txn::clock::Standing;
 
 use super::LockService;
 use super::queues::{Queues, Request};
+use crate::KvClient;
 use crate::config::TABLE_LOCK_TTL;
-use crate::testing::TestClock;
+use crate::sender::Sender;
+use crate::testing::{Names, TestClock};
 use crate::tests::node_clock;
 
 const TABLE: ObjectId = ObjectId(7);
@@ -139,4 +147,71 @@ async fn a_request_replaces_an_earlier_one_whose_withdrawal_it_has_overtaken() {
     assert!(service.try_lock(request(2, RowExclusive)));
     service.remove(1, [(TABLE, RowExclusive)]);
     assert_eq!(answer(&service, &drain).await.busy, None);
+}
+
+/// What happens during the next read.
+type Event = Box<dyn FnOnce() + Send>;
+
+/// The only node, which has a row for every key.
+#[derive(Clone, Default)]
+struct Leader(Arc<Mutex<Option<Event>>>);
+
+#[async_trait]
+impl NodeService for Leader {
+    async fn call(&self, _: pb::Call) -> Result<pb::Reply, CallError> {
+        unreachable!("a lone read makes no call")
+    }
+
+    fn read_now(&self, read: &KeyRead<'_>) -> Option<Option<Bytes>> {
+        self.0.lock().take().into_iter().for_each(|event| event());
+        Some(Some(read.key.clone()))
+    }
+}
+
+impl Connector for Leader {
+    fn this_node(&self) -> Option<NodeId> {
+        Some(NodeId(1))
+    }
+
+    fn node(&self, _: NodeId) -> Option<Arc<dyn NodeService>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![NodeId(1)]
+    }
+
+    fn learn(&self, _: &[pb::NodeInfo]) {}
+}
+
+#[tokio::test]
+async fn a_lone_read_counts_only_if_its_lock_could_have_been_held_throughout() {
+    let leader = Leader::default();
+    let sender = Sender::new(Arc::new(leader.clone()), node_clock(TestClock::new()), Bytes::new());
+    sender.adopt(pb::RangeDescriptor::default(), 1);
+    let kv = Arc::new(KvClient::new(sender, Arc::new(Names)));
+    let is_read = || kv.read_alone(&Bytes::from("k"), &[(TABLE, AccessShare)]).is_some();
+    assert!(kv.table_locks.try_lock(request(1, Exclusive)) && is_read());
+    assert!(kv.table_locks.try_lock(request(1, AccessExclusive)) && !is_read());
+    kv.table_locks.remove(1, [(TABLE, Exclusive), (TABLE, AccessExclusive)]);
+    let events: [fn(&KvClient); 3] = [
+        |kv| {
+            assert!(kv.table_locks.try_lock(request(1, AccessExclusive)));
+            kv.table_locks.remove(1, [(TABLE, AccessExclusive)]);
+        },
+        |kv| kv.table_locks.invalidate(),
+        |kv| {
+            kv.clock().set_standing(Standing::Off { ahead_us: None });
+            kv.clock().set_standing(Standing::Agrees);
+        },
+    ];
+    for event in events {
+        let kv = kv.clone();
+        *leader.0.lock() = Some(Box::new(move || event(&kv)));
+        assert_eq!([is_read(), is_read()], [false, true]);
+    }
+    let mut queues = Queues::default();
+    assert!(queues.try_lock(request(1, AccessShare)));
+    assert!(!ask(&mut queues, request(2, AccessExclusive), TableLockWait::Queue));
+    assert!(!queues.is_free((TABLE, AccessShare)), "a waiter keeps readers away");
 }

@@ -118,6 +118,13 @@ impl CatalogStore {
         Arc::ptr_eq(&self.current.read().catalog, &copy.catalog)
     }
 
+    /// Whether a catalog is the newest known here, and has its lease (rule R11).
+    pub fn is_valid(&self, catalog: &Arc<CatalogSnapshot>) -> bool {
+        let now = self.kv.clock().monotonic();
+        let pins = self.pins.lock();
+        Arc::ptr_eq(&pins.current.catalog, catalog) && pins.is_fresh(now)
+    }
+
     /// Adopts a newer version that was not read. It inherits the lease: any change after it is
     /// also later than the read that has given the lease.
     pub(super) fn adopt_successor(&self, copy: Committed) {

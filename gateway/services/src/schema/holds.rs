@@ -39,6 +39,11 @@ impl Releases {
         });
     }
 
+    /// Whether [`Self::done`] has nothing to wait for.
+    pub fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// Waits until other sessions can write the tables again.
     pub async fn done(&self) {
         let under_way = std::mem::take(&mut *self.0.lock());

@@ -30,7 +30,7 @@ impl Executor {
             txn: _, releases: _, notices: _, row_numbers: _,
             // Each statement sets these anew.
             planner_settings: _, situation: _, statement_time_us: _, nesting: _, restriction: _,
-            has_committed: _, in_use: _, restart: _, configured: _, deallocated: _,
+            has_committed: _, in_use: _, restart: _, configured: _, deallocated: _, resolved: _,
             // These are fixed at the login.
             gateway: _, client: _, guest: _,
         } = self;

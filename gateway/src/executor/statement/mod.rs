@@ -2,6 +2,7 @@
 //! [`planning`], and `run` executes it.
 
 mod attempts;
+pub(super) mod by_key;
 pub(super) mod certainty;
 pub(super) mod listed;
 pub(super) mod planning;

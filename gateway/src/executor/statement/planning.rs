@@ -1,10 +1,11 @@
 //! Plans a statement against the catalog that its session uses.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use quorate_planner::catalog::CatalogSnapshot;
-use quorate_planner::catalog::names::Names;
+use quorate_planner::catalog::names::search_path::SearchPath;
+use quorate_planner::catalog::names::{Names, Path};
 use quorate_planner::catalog::policies::Viewer;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{Prepared, Settings};
@@ -28,6 +29,19 @@ pub(crate) struct StatementPlanner<'a> {
     pub txn: &'a mut Transaction,
     /// The settings that plans depend on, including the resolved search path.
     pub options: &'a mut Settings,
+    pub resolved: &'a mut Option<Resolved>,
+}
+
+/// A session's search path and role in a catalog, with all that they depend on.
+pub(crate) struct Resolved {
+    path: Path,
+    role: ObjectId,
+    catalog: Weak<CatalogSnapshot>,
+    search_path: SearchPath,
+    /// The user and the role of the login, and whether the cluster is open.
+    login: (String, Option<ObjectId>, bool),
+    /// `role` and `session_authorization`
+    chosen: [Option<String>; 2],
 }
 
 impl StatementPlanner<'_> {
@@ -38,17 +52,27 @@ impl StatementPlanner<'_> {
         prepared: &PreparedStatement,
     ) -> Result<Arc<Prepared>, SqlError> {
         self.txn.use_newest_catalog();
-        if let Some(Planned { plan, catalog, settings }) = &*prepared.latest.lock()
-            && catalog.as_ptr() == Arc::as_ptr(&self.txn.catalog())
-            && settings == self.options
-            && plan.is_current()
-        {
-            return Ok(plan.clone());
+        if let Some(plan) = self.last_plan(prepared, &self.txn.catalog()) {
+            return Ok(plan);
         }
         let planning = self.plan_and_catalog(&prepared.statement, &prepared.param_types);
         let (plan, catalog) = Box::pin(planning).await?;
         *prepared.latest.lock() = Some(self.planned(&plan, &catalog));
         Ok(plan)
+    }
+
+    /// The statement's last plan, if it was made for this catalog and the present settings.
+    pub(crate) fn last_plan(
+        &self,
+        prepared: &PreparedStatement,
+        current: &Arc<CatalogSnapshot>,
+    ) -> Option<Arc<Prepared>> {
+        let latest = prepared.latest.lock();
+        let Planned { plan, catalog, settings } = latest.as_ref()?;
+        (catalog.as_ptr() == Arc::as_ptr(current)
+            && *settings == *self.options
+            && plan.is_current())
+        .then(|| plan.clone())
     }
 
     pub(crate) fn planned(&self, plan: &Arc<Prepared>, catalog: &Arc<CatalogSnapshot>) -> Planned {
@@ -86,14 +110,44 @@ impl StatementPlanner<'_> {
     pub(crate) fn update_path(&mut self) {
         self.txn.use_newest_catalog();
         let catalog = self.txn.catalog();
-        self.options.path = self.temporary.in_path(
-            self.settings.path(),
-            &catalog,
-            self.client.role_name(self.settings),
-        );
-        let role = Privileges::of(self.gateway, self.client, self.settings, self.txn).role;
-        let row_security = self.settings.cached().row_security;
-        self.options.viewer = Some(Viewer { role, row_security });
+        let has_temporary = self.temporary.making || self.temporary.in_use.is_some();
+        let holds = |known: &Resolved| !has_temporary && self.still_holds(known, &catalog);
+        if !self.resolved.as_ref().is_some_and(holds) {
+            *self.resolved = Some(self.resolve(&catalog));
+        }
+        if let Some(Resolved { path, role, .. }) = self.resolved.as_ref() {
+            if !Arc::ptr_eq(&self.options.path, path) {
+                self.options.path = path.clone();
+            }
+            let row_security = self.settings.cached().row_security;
+            self.options.viewer = Some(Viewer { role: *role, row_security });
+        }
+        if has_temporary {
+            // The temporary schema comes and goes without a change of the other inputs.
+            *self.resolved = None;
+        }
+    }
+
+    fn resolve(&self, catalog: &Arc<CatalogSnapshot>) -> Resolved {
+        let Self { gateway, client, settings, .. } = *self;
+        Resolved {
+            path: self.temporary.in_path(settings.path(), catalog, client.role_name(settings)),
+            role: Privileges::of(gateway, client, settings, self.txn).role,
+            catalog: Arc::downgrade(catalog),
+            search_path: settings.path().clone(),
+            login: (client.user.clone(), client.role, gateway.is_open()),
+            chosen: [settings.cached().role.clone(), settings.cached().session_user.clone()],
+        }
+    }
+
+    fn still_holds(&self, known: &Resolved, catalog: &Arc<CatalogSnapshot>) -> bool {
+        let (user, role, is_open) = &known.login;
+        let cached = self.settings.cached();
+        known.catalog.as_ptr() == Arc::as_ptr(catalog)
+            && known.search_path == *self.settings.path()
+            && (user, *role, *is_open)
+                == (&self.client.user, self.client.role, self.gateway.is_open())
+            && known.chosen.each_ref() == [&cached.role, &cached.session_user]
     }
 
     /// Plans a statement. Unknown names are looked up again in the newest catalog.

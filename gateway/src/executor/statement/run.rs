@@ -497,8 +497,9 @@ async fn attempt(
     })
 }
 
-fn same_shape(a: &Prepared, b: &Prepared) -> bool {
+pub(super) fn same_shape(a: &Prepared, b: &Prepared) -> bool {
     match (&a.columns, &b.columns) {
+        _ if std::ptr::eq(a, b) => true,
         (Some(a), Some(b)) => a.iter().map(|c| c.ty.oid()).eq(b.iter().map(|c| c.ty.oid())),
         (a, b) => a.is_none() && b.is_none(),
     }

@@ -5,6 +5,7 @@
 //! * An instance is either in the pool or in use by one execution, never both.
 //! * An instance in the pool holds nothing of a transaction or a session.
 
+mod by_key;
 mod encoder;
 
 use std::future::poll_fn;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
+pub use by_key::KeyResult;
 pub use encoder::{Encoded, Encoder};
 use parking_lot::Mutex;
 use quorate_bind::tree::{BoundTrigger, Command, CteId};
@@ -20,9 +22,11 @@ use quorate_catalog::triggers::Timing;
 use quorate_functions::session::SessionValue;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
-use quorate_types::{style, watchdog};
+use quorate_types::watchdog::Interrupt;
+use quorate_types::{FormatSettings, style, watchdog};
 
 use crate::guard::guarded;
+use crate::ops::by_key::KeyProgram;
 use crate::ops::with::Shared;
 use crate::ops::{Boxed, Builder, Next, Reset};
 use crate::plan::{Main, Planned};
@@ -38,6 +42,9 @@ pub struct Executable {
     planned: Arc<Planned>,
     #[expect(clippy::vec_box, reason = "an instance is moved for each execution")]
     pool: Mutex<Vec<Box<Instance>>>,
+    /// The same for a query by key, if the statement is one.
+    #[expect(clippy::vec_box, reason = "an instance is moved for each execution")]
+    key_programs: Option<Mutex<Vec<Box<KeyProgram>>>>,
     built: AtomicU64,
     actions: ActionPlans,
     /// The statement triggers of all commands, each once.
@@ -109,14 +116,32 @@ impl Drop for Loan {
     }
 }
 
-/// Runs a step of an execution with the session's settings and limits. A panic becomes an error.
+/// The settings and limits of a session under which expressions are computed.
+#[derive(Debug, Clone, Copy)]
+pub struct Supervision<'a> {
+    /// The timeout and cancel requests.
+    pub interrupt: Option<&'a Arc<dyn Interrupt>>,
+    /// How values are read and written as text.
+    pub style: FormatSettings,
+    /// The start of the transaction, in microseconds since 1970.
+    pub now_us: i64,
+}
+
+impl Supervision<'_> {
+    /// Runs a step of an execution. A panic becomes an error.
+    pub(crate) fn run<T>(self, step: impl FnOnce() -> Poll<SqlResult<T>>) -> Poll<SqlResult<T>> {
+        let step = || guarded(|| style::with(self.style, || style::at(self.now_us, step)));
+        watchdog::watched(self.interrupt, step).flatten()?
+    }
+}
+
+/// Runs a step of an execution under the supervision of a session.
 pub(crate) fn within<T>(
     session: &dyn Session,
     step: impl FnOnce() -> Poll<SqlResult<T>>,
 ) -> Poll<SqlResult<T>> {
-    let now = session.value(SessionValue::TxnTime).int().unwrap_or_default();
-    let step = || guarded(|| style::with(session.style(), || style::at(now, step)));
-    watchdog::watched(session.interrupt(), step).flatten()?
+    let now_us = session.value(SessionValue::TxnTime).int().unwrap_or_default();
+    Supervision { interrupt: session.interrupt(), style: session.style(), now_us }.run(step)
 }
 
 /// Runs a future as `within` runs a step.
@@ -147,7 +172,9 @@ impl Executable {
         }
         let planned = Arc::new(planned);
         let built = AtomicU64::new(0);
-        let executable = Self { planned, pool: Mutex::default(), built, actions, triggers };
+        let key_programs = KeyProgram::fits(&planned).then(Mutex::default);
+        let pool = Mutex::default();
+        let executable = Self { planned, pool, key_programs, built, actions, triggers };
         executable.pool.lock().push(executable.build(false)?);
         Ok(Arc::new(executable))
     }

@@ -7,12 +7,14 @@
 //! * `numbering` is a window that holds no rows.
 //! * `nearest` sorts the `candidates` that a vector index gives it.
 //! * `ordered` works on inputs that have an order already.
+//! * `by_key` stands for all operators of a query for one row.
 //! * `adaptive` hands a large subtree to the batch engine, and `observed` counts rows.
 
 mod adaptive;
 mod aggregate;
 mod ahead;
 mod basic;
+pub(crate) mod by_key;
 pub mod candidates;
 pub mod distance;
 mod distinct;

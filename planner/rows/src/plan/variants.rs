@@ -13,7 +13,7 @@ use super::questions::{Answers, Values};
 use super::{Planning, prune};
 use crate::executable::within;
 use crate::statistics::Statistics;
-use crate::{Executable, Run};
+use crate::{Executable, KeyResult, ReadKey, Run, Supervision};
 
 /// The plans that a statement keeps. The oldest one gives way to a new one.
 const PLANS_MAX: usize = 16;
@@ -31,6 +31,13 @@ struct Others {
     bound: Bound,
     statistics: Option<Arc<Statistics>>,
     plans: RwLock<VecDeque<(Answers, Arc<Executable>)>>,
+}
+
+impl Others {
+    fn find(&self, values: &Values<'_>) -> Option<Arc<Executable>> {
+        let plans = self.plans.read();
+        plans.iter().find(|(answers, _)| answers.fit(values)).map(|(_, plan)| Arc::clone(plan))
+    }
 }
 
 /// Whether a statement inserts a list of rows, which may be long and leaves no choice.
@@ -75,6 +82,24 @@ impl Variants {
         self.others.as_ref().map_or(1, |others| others.plans.read().len())
     }
 
+    /// Executes a query by key without a transaction. `None` if that fails, or if no plan for
+    /// these values is kept.
+    pub fn read_by_key(
+        &self,
+        params: &[Datum<'static>],
+        supervision: Supervision<'_>,
+        read: ReadKey<'_>,
+    ) -> Option<KeyResult> {
+        let step = || {
+            let plan = match &self.others {
+                Some(others) => others.find(&Values { params, session: None }),
+                None => Some(Arc::clone(&self.first)),
+            };
+            plan.map_or(Poll::Ready(Ok(None)), |plan| plan.read_by_key(params, read))
+        };
+        if let Poll::Ready(Ok(result)) = supervision.run(step) { result } else { None }
+    }
+
     /// The plan for an execution. With `is_fresh` it is a new one, which is not kept.
     pub fn for_values(
         &self,
@@ -84,12 +109,7 @@ impl Variants {
     ) -> SqlResult<Arc<Executable>> {
         let Some(others) = &self.others else { return Ok(Arc::clone(&self.first)) };
         let values = Values { params, session: Some(&|which| run.session.value(which)) };
-        let find = || {
-            let plans = others.plans.read();
-            let found =
-                plans.iter().filter(|_| !is_fresh).find(|(answers, _)| answers.fit(&values));
-            found.map(|(_, executable)| Arc::clone(executable))
-        };
+        let find = || (!is_fresh).then(|| others.find(&values)).flatten();
         let make = || {
             let (first, statistics) = (self.first.planned(), others.statistics.as_ref());
             let (engine, placement) = (first.engine.as_ref(), first.placement);
