@@ -12,6 +12,8 @@ use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
 use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
 
+use crate::groups::text;
+
 const LIMIT: Duration = Duration::from_secs(60);
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
@@ -319,4 +321,45 @@ async fn an_insert_does_not_skip_a_row_that_is_being_deleted() {
     deleter.batch_execute("COMMIT").await.expect("committed");
     inserter.batch_execute("RESET lock_timeout").await.expect("reset");
     assert_eq!(inserter.execute(insert, &[]).await.expect("the key is free"), 1);
+}
+
+/// Rule D4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_routine_reads_no_row_with_columns_that_were_replaced_while_it_ran() {
+    let database = Database::create().await;
+    let reader = bank::connect(&database.url(0)).await.expect("it answers");
+    let other = bank::connect(&database.url(1)).await.expect("it answers");
+    let objects = "CREATE TABLE t (k int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 7);
+        CREATE TABLE gate (); CREATE TABLE log (n int); CREATE SEQUENCE reached;
+        CREATE FUNCTION stable() RETURNS int STABLE LANGUAGE plpgsql AS
+            'BEGIN RETURN (SELECT v FROM t); END';
+        CREATE FUNCTION f(how text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+            IF how = 'writes' THEN INSERT INTO log VALUES (1); END IF;
+            PERFORM setval('reached', 2);
+            PERFORM FROM gate;
+            IF how = 'calls' THEN RETURN (SELECT stable() FROM gate RIGHT JOIN log ON true); END IF;
+            RETURN (SELECT v FROM t WHERE k = 1);
+        END $$";
+    text(&other, objects).await;
+    for level in ["READ COMMITTED", "REPEATABLE READ"] {
+        for how in ["writes", "reads", "calls"] {
+            text(
+                &other,
+                "DELETE FROM log; INSERT INTO log VALUES (0); SELECT setval('reached', 1)",
+            )
+            .await;
+            text(&other, "BEGIN; LOCK gate").await;
+            let query = format!("BEGIN ISOLATION LEVEL {level}; SELECT f('{how}'); COMMIT");
+            let changing = async {
+                let watcher = bank::connect(&database.url(2)).await.expect("it answers");
+                wait_until_async("the function has begun", LIMIT, async || {
+                    text(&watcher, "SELECT last_value FROM reached").await == "2"
+                })
+                .await;
+                let change = "ALTER TABLE t DROP v; ALTER TABLE t ADD v int; UPDATE t SET v = 7";
+                text(&other, &format!("{change}; COMMIT")).await;
+            };
+            assert_eq!(tokio::join!(text(&reader, &query), changing).0, "7", "{level}, {how}");
+        }
+    }
 }

@@ -21,7 +21,7 @@ use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::KvTxn as _;
+use quorate_planner::kv::KvTxn;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_proto::Timestamp;
 use quorate_services::schema::catalog::CatalogStore;
@@ -441,7 +441,11 @@ impl Transaction {
         let must_wait = !self.locks.try_lock(relations);
         txn.refuse_to_wait(|| must_wait)?;
         let asker = (|| self.statement_info(settings, text), settings.cached().read_only);
-        let entered = if !usage.take(view, relations, asker).await? {
+        let snapshot = || (!txn.takes_snapshot()).then_some(&**txn as &dyn KvTxn);
+        let entered = if !usage.take(view, relations, asker).await?
+            || !usage.is_newest(view)
+                && Box::pin(usage.misses_columns(view, relations, snapshot())).await?
+        {
             Entered::Outdated
         } else if txn.read_ts() < view.base.changed_at && !txn.takes_snapshot() {
             Box::pin(usage.check_snapshot(view, relations, (txn, &**txn), true)).await?

@@ -9,7 +9,9 @@ use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::{TableLock, TableLocks};
 use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::store::impact::{AtOldSnapshot, at_old_snapshot, schema_changed};
-use quorate_planner::catalog::{CatalogSnapshot, IndexId, IndexState, Link, ObjectId, TableDef};
+use quorate_planner::catalog::{
+    CatalogSnapshot, IndexId, IndexState, Link, ObjectId, TableDef, decode_table, table_key,
+};
 use quorate_planner::ddl::messages;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, ScanRequest, TableMode, Unread};
@@ -83,7 +85,51 @@ async fn is_empty(txn: &dyn KvTxn, table: &TableDef) -> Result<bool, SqlError> {
     Ok(true)
 }
 
+/// Whether the rows that are written under a later definition can be read with an earlier one.
+fn keeps_columns(earlier: &Arc<TableDef>, later: &Arc<TableDef>) -> bool {
+    let later = TableDef::readable(later);
+    TableDef::readable(earlier).columns.iter().all(|column| {
+        later.column(column.id).is_some_and(|kept| {
+            (&kept.name, kept.ty, kept.hidden) == (&column.name, column.ty, column.hidden)
+                && (column.nullable || !kept.nullable)
+        })
+    })
+}
+
 impl Usage {
+    /// Whether the view is still the newest catalog here.
+    pub fn is_newest(&self, view: &CatalogView) -> bool {
+        self.pin.store().is_current(&view.base)
+    }
+
+    /// Whether a statement that has its locks would read rows whose columns are newer than its
+    /// view. Such a change disturbs no pin, because the lock of an earlier use keeps it away.
+    /// `snapshot` is `None` if the statement is about to take one.
+    pub async fn misses_columns(
+        &self,
+        view: &CatalogView,
+        relations: &[TableLock],
+        snapshot: Option<&dyn KvTxn>,
+    ) -> Result<bool, SqlError> {
+        let newest = self.pin.store().current();
+        for (id, _) in relations {
+            let tables = view.base.catalog.table_by_id(*id).zip(newest.table_by_id(*id));
+            let Some((known, _)) = tables.filter(|(known, new)| !keeps_columns(known, new)) else {
+                continue;
+            };
+            let Some(snapshot) = snapshot else { return Ok(true) };
+            // This read also keeps the snapshot from moving past the change.
+            if let Some(row) = snapshot.get(vec![table_key(*id)]).await?.pop().flatten()
+                && let seen = Arc::new(decode_table(&row)?)
+                && seen.version > known.version
+                && !keeps_columns(known, &seen)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Locks and pins the relations of a statement that was planned in a view. Returns `false` if
     /// one of them has changed since.
     pub async fn take(
@@ -206,6 +252,11 @@ impl NestedUsage {
             return Ok(false);
         }
         let snapshot = outer.or_else(|| (!txn.takes_snapshot()).then_some(&**txn as &dyn KvTxn));
+        if !usage.is_newest(view)
+            && Box::pin(usage.misses_columns(view, relations, snapshot)).await?
+        {
+            return Ok(false);
+        }
         if let Some(snapshot) =
             snapshot.filter(|snapshot| snapshot.read_ts() < view.base.changed_at)
         {
