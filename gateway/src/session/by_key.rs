@@ -49,7 +49,8 @@ impl Session {
         true
     }
 
-    /// Returns `false` if the result has a `ctid` that must change its form.
+    /// Returns `false` if the result has a `ctid` that must change its form, or is so large that a
+    /// timeout must be able to interrupt its sending.
     fn put_key_query(
         &mut self,
         KeyQuery { columns, result, .. }: &KeyQuery,
@@ -75,6 +76,6 @@ impl Session {
             self.executor.text_format(columns).with(|| out.row(values, (columns, formats)))?;
         }
         out.put(Answer::Complete(Tag { command: None, rows }))?;
-        Ok(true)
+        Ok(!out.is_full())
     }
 }
