@@ -95,6 +95,9 @@ pub const SIZES_EVERY: Duration = Duration::from_secs(10);
 pub(super) const POSTPONED_SIZE_FACTOR: u64 = 8;
 /// The greatest percentage of a range's commits that may cross a split which is not postponed.
 pub(super) const CROSSED_PERCENT_MAX: usize = 20;
+/// A commit over two ranges costs about as much as so many requests. A split by load is not
+/// postponed for commits that would cost less than the range's requests.
+pub(super) const CROSSED_COMMIT_REQUESTS: u64 = 200;
 /// A range is split for load only after it was overloaded in this many checks.
 pub const BUSY_LOOKS: u32 = 3;
 /// How often small neighbouring ranges are searched for.

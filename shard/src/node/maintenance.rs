@@ -79,6 +79,15 @@ impl Every {
     }
 }
 
+/// What is known of a range that has too many requests.
+#[derive(Debug, Default)]
+pub(super) struct Busy {
+    /// The number of checks in a row that have found that.
+    pub looks: u32,
+    /// The range's requests and commits up to the last check.
+    counts: [u64; 2],
+}
+
 impl Node {
     pub(super) fn start_house_keeping(self: &Arc<Self>) -> Vec<tokio::task::JoinHandle<()>> {
         let (keeper, reporter) = (self.clone(), self.clone());
@@ -344,7 +353,7 @@ impl Node {
     }
 
     /// Splits ranges with more client requests than one leader should serve.
-    pub(super) async fn split_busy(&self, busy: &mut HashMap<RangeId, u32>) {
+    pub(super) async fn split_busy(&self, busy: &mut HashMap<RangeId, Busy>) {
         let now = self.ranges.clock.monotonic();
         let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE);
         let asked = led.map(|replica| (replica.load.a_second(now), replica));
@@ -352,20 +361,28 @@ impl Node {
             asked.filter(|(requests, _)| *requests > self.config.range_requests_max).collect();
         busy.retain(|range, _| asked.iter().any(|(_, replica)| replica.range == *range));
         for (requests, replica) in asked {
-            let looks = busy.entry(replica.range).or_default();
-            *looks += 1;
-            if *looks < BUSY_LOOKS {
+            let known = busy.entry(replica.range).or_default();
+            let counts = [replica.load.count(), replica.commit_spans.count()];
+            let before = std::mem::replace(&mut known.counts, counts);
+            known.looks += 1;
+            if known.looks < BUSY_LOOKS {
                 continue;
             }
             let span = replica.span();
             let middle = replica.load.middle().filter(|_| !is_one_bucket(&span));
             let Some(key) = middle.map(|key| beside_bucket(key, &span)) else { continue };
-            // Commits over two ranges would add more load than the split takes away.
             let crossed = replica.commit_spans.crossings().percent_at(&key);
-            if !self.config.postpones_load_splits || crossed <= CROSSED_PERCENT_MAX {
-                let answer = self.split_at(&replica, key).await;
-                tracing::info!(range = %replica.range, requests, ?answer, "split by load");
+            let [asked, commits] = [0, 1].map(|at| counts[at].saturating_sub(before[at]));
+            let is_costly = crossed > CROSSED_PERCENT_MAX
+                && commits * crossed as u64 * CROSSED_COMMIT_REQUESTS > asked * 100;
+            if self.config.postpones_load_splits && is_costly {
+                if known.looks == BUSY_LOOKS {
+                    tracing::info!(range = %replica.range, crossed, "a split by load is postponed");
+                }
+                continue;
             }
+            let answer = self.split_at(&replica, key).await;
+            tracing::info!(range = %replica.range, requests, ?answer, "split by load");
         }
     }
 

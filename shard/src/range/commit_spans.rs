@@ -52,6 +52,11 @@ impl CommitSpans {
         }
     }
 
+    /// The commits and prepares so far.
+    pub fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
     pub fn crossings(&self) -> Crossings {
         Crossings(self.samples.lock().clone())
     }

@@ -45,6 +45,11 @@ impl Load {
         }
     }
 
+    /// The requests so far.
+    pub fn count(&self) -> u64 {
+        self.asked.load(Ordering::Relaxed)
+    }
+
     /// Requests per second between the last two measurements that were far enough apart.
     pub fn a_second(&self, now: Duration) -> u64 {
         let mut looked = self.looked.lock();

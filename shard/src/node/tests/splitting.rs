@@ -49,26 +49,26 @@ async fn a_split_that_commits_would_cross_waits_until_the_range_is_much_larger()
 }
 
 #[tokio::test]
-async fn a_busy_range_stays_whole_if_its_commits_would_cross_the_split() {
-    for postpones_load_splits in [true, false] {
+async fn a_busy_range_stays_whole_while_its_commits_would_cross_the_split() {
+    for (postpones_load_splits, commits) in [(true, 5), (true, 0), (false, 5)] {
         let mut cluster = Cluster::empty(1);
         let config = cluster.config(0, Start::Bootstrap);
         let config = NodeConfig { range_requests_max: 0, postpones_load_splits, ..config };
         cluster.nodes[0] = Some(Node::open(config).await.expect("the node opens"));
-        commit_pairs(&cluster, 0..400).await;
+        commit_pairs(&cluster, 0..200).await;
         let node = cluster.serving(FIRST_DB_RANGE).await;
-        let busy = tokio::sync::Mutex::new(HashMap::new());
+        let state = tokio::sync::Mutex::new((HashMap::new(), 200));
         until("the range has been busy for long", || async {
+            let (busy, next) = &mut *state.lock().await;
+            commit_pairs(&cluster, *next..*next + commits).await;
+            *next += commits;
             let replica = node.ranges().replica(FIRST_DB_RANGE)?;
-            (0..400).for_each(|number| {
-                replica.load.note(|| Some(key(&format!("a{number:05}")).into()))
-            });
-            let mut busy = busy.lock().await;
-            node.split_busy(&mut busy).await;
-            (*busy.get(&FIRST_DB_RANGE)? >= BUSY_LOOKS).then_some(())
+            (0..100).for_each(|n| replica.load.note(|| Some(key(&format!("m{n:05}")).into())));
+            node.split_busy(busy).await;
+            (busy.get(&FIRST_DB_RANGE)?.looks >= BUSY_LOOKS).then_some(())
         })
         .await;
-        assert_eq!(is_split(&node), !postpones_load_splits);
+        assert_eq!(is_split(&node), !postpones_load_splits || commits == 0, "{commits} commits");
         drop(node);
         cluster.stop().await;
     }
