@@ -24,6 +24,7 @@ mod folds;
 mod from;
 mod grouping;
 mod hypothetical;
+mod in_lists;
 mod inlining;
 mod insert;
 mod items;

@@ -2,7 +2,6 @@
 
 use quorate_functions::cast::{is_text, keeps_value};
 use quorate_functions::names::operator_function;
-use quorate_functions::resolve::common::common_type;
 use quorate_functions::resolve::was_text;
 use quorate_functions::resolve::{comparable, postgres, undefined_operator};
 use quorate_functions::text::trigrams;
@@ -19,9 +18,9 @@ use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use super::expr::unnested;
 use super::query::Bound;
 use super::row_ids::name_rows;
-use super::sharing::{operand_for, share, share_unless_volatile};
+use super::sharing::{operand_for, share};
 use super::{Binder, error};
-use crate::tree::{Col, CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
+use crate::tree::{CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
 
 const CITEXT: PgType = PgType::Simple(Simple::Citext);
 
@@ -56,7 +55,7 @@ fn are_texts(symbol: &str, operands: [&Expr; 2]) -> bool {
 }
 
 /// An operand of a comparison: a row constructor is compared field by field.
-enum Side {
+pub(super) enum Side {
     Value(Expr),
     Fields(Vec<Expr>),
 }
@@ -77,7 +76,7 @@ impl Binder<'_> {
         }
     }
 
-    fn side(&mut self, expr: &ast::Expr) -> SqlResult<Side> {
+    pub(super) fn side(&mut self, expr: &ast::Expr) -> SqlResult<Side> {
         Ok(match self.row_fields(expr)? {
             Some(fields) => Side::Fields(fields),
             None => Side::Value(self.expr(expr)?),
@@ -273,7 +272,7 @@ impl Binder<'_> {
         }
     }
 
-    fn compare_rows(
+    pub(super) fn compare_rows(
         &mut self,
         op: CompareOp,
         left: Vec<Expr>,
@@ -466,70 +465,6 @@ impl Binder<'_> {
         let mut ranges = vec![within(self, low, high)?];
         ranges.extend(symmetric.is_some().then(|| within(self, high, low)).transpose()?);
         Ok(Expr::any(ranges))
-    }
-
-    fn in_list(&mut self, value: &ast::Expr, list: &[ast::Expr]) -> SqlResult<Expr> {
-        let value = match self.side(value)? {
-            Side::Value(value) => self.shareable(value),
-            Side::Fields(fields) => {
-                let fields = fields.into_iter().map(|field| self.shareable(field)).collect();
-                return share(fields, |fields| {
-                    let equal = |item| match self.side(item)? {
-                        Side::Fields(others) => {
-                            self.compare_rows(CompareOp::Eq, fields.clone(), others)
-                        }
-                        Side::Value(other) => {
-                            let row = self.numbered_row(fields.clone())?;
-                            self.compare(CompareOp::Eq, row, other)
-                        }
-                    };
-                    Ok(Expr::any(list.iter().map(equal).collect::<SqlResult<_>>()?))
-                });
-            }
-        };
-        let items = self.exprs(list)?;
-        if value.ty == TID {
-            let items = items.into_iter().map(|item| self.comparable("=", item, Expr::null(TID)));
-            let items = items.map(|both| Ok(both?[0].clone())).collect::<SqlResult<_>>()?;
-            let array = self.plain_call("pg_array", items)?;
-            return self.row_id_in_array(value, "=", array, false);
-        }
-        // As in PostgreSQL, a column of an outer query counts as a constant.
-        let is_outer = |col: &Col| self.facts[col.index()].level + 1 < self.levels.len();
-        let (mut constants, mut others): (Vec<_>, Vec<_>) =
-            items.into_iter().partition(|item| item.columns().iter().all(is_outer));
-        // Several constants take the type that they and the value have in common.
-        let args: Vec<_> = [&value].into_iter().chain(&constants).map(Expr::as_arg).collect();
-        let common = common_type("IN", &args)
-            .ok()
-            .filter(|ty| constants.len() > 1 && RowType::in_type(*ty).is_none());
-        let Some(ty) = common.map(|ty| ty.without_modifier()) else {
-            constants.append(&mut others);
-            return share_unless_volatile(value, |value| {
-                self.equals_any(value, constants).map(Expr::any)
-            });
-        };
-        let list = |binder: &mut Self, value: Expr| {
-            let [value, wanted] = binder.comparable("=", value, Expr::null(ty))?;
-            let mut args = vec![value];
-            for item in constants {
-                let is_exact = item.ty != PgType::Unknown && matches!(ty, PgType::Numeric(_));
-                let item = if is_exact { item } else { binder.convert(item, ty, false)? };
-                args.push(binder.comparable("=", item, wanted.clone()).map(|[item, _]| item)?);
-            }
-            Ok(Expr::test(Kind::In, args))
-        };
-        if others.is_empty() {
-            return list(self, value);
-        }
-        share_unless_volatile(value, |value| {
-            let listed = list(self, value.clone())?;
-            Ok(Expr::any([vec![listed], self.equals_any(value, others)?].concat()))
-        })
-    }
-
-    fn equals_any(&mut self, value: &Expr, items: Vec<Expr>) -> SqlResult<Vec<Expr>> {
-        items.into_iter().map(|item| self.compare(CompareOp::Eq, value.clone(), item)).collect()
     }
 
     /// `left op ANY (right)`, or `ALL`, which is false where any comparison is false.
