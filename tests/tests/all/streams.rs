@@ -5,6 +5,9 @@ use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::streams::{Report, Sides};
 
+/// In this scenario a table leaves the subscriptions, and returns to the publication.
+const TABLE_RETURNS_SEED: u64 = 770_548_403;
+
 fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|number| number.parse().expect("a number"))
 }
@@ -20,6 +23,7 @@ async fn generated_transactions_leave_equal_subscribers() {
     let count = setting("QUORATE_STREAM_TRANSACTIONS").unwrap_or(100) as usize;
     let mut seeds = setting("QUORATE_STREAM_SEED").unwrap_or(1)..;
     let mut report = Report::default();
+    sides.run(TABLE_RETURNS_SEED, &mut report).await;
     while report.compared < count {
         sides.run(seeds.next().expect("seeds do not end"), &mut report).await;
     }

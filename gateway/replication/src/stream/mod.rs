@@ -19,8 +19,8 @@ use decoder::{Before, Decoder};
 use quorate_kvclient::errors::too_old;
 use quorate_kvclient::polls::{Poller, Wanted};
 use quorate_kvclient::{Txn, runtime};
-use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::stream_records::StreamRecord;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::types::style;
 use quorate_proto::Timestamp;
@@ -118,6 +118,16 @@ impl Output {
             }
         }
         Ok(())
+    }
+
+    /// Describes the tables again that a new version concerns, as PostgreSQL does. Only then does
+    /// its subscriber notice that a table has left the subscription.
+    fn forget_descriptions(&mut self, old: &Version, new: &Version) {
+        let bodies = |catalog| CatalogSnapshot::publications(catalog).map(|(_, body)| body);
+        match bodies(&old.catalog).eq(bodies(&new.catalog)) {
+            true => new.changed.iter().for_each(|table| drop(self.described.remove(table))),
+            false => self.described.clear(),
+        }
     }
 
     async fn put_entry(
@@ -308,6 +318,7 @@ impl Stream {
                         changed: &version.changed,
                     });
                     let transaction = next.transaction((plugin, &poller), changes, before).await?;
+                    output.forget_descriptions(&self.version, &version);
                     self.wanted = version.wanted(self.database, plugin.selection());
                     (self.version, self.decoder) = (version, next);
                     transaction
