@@ -29,7 +29,8 @@ const TABLES: &str = "
     CREATE ROLE app; GRANT USAGE ON SCHEMA other TO app; GRANT SELECT ON shown, exact TO app;
     CREATE POLICY odd ON t USING (n % 2 = 1)";
 const RELATIONS: [&str; 8] = ["t", "t", "t", "sharded", "parted", "low", "exact", "shown"];
-const OUTPUTS: [&str; 13] = [
+const OUTPUTS: [&str; 14] = [
+    "k, repeat(s, 20000)",
     "*",
     "k",
     "n, n",
