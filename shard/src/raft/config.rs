@@ -166,3 +166,9 @@ pub const POSTPONED_BYTES_MAX: usize = 128 << 10;
 pub const FRAME_QUEUE_LEN: usize = 1024;
 /// How long to wait before another attempt to connect to a peer.
 pub const RECONNECT_AFTER: Duration = Duration::from_millis(300);
+
+/// A leader offers the snapshot of an empty range to a node with a full disk at most once in this
+/// time. The node refuses it while it has a replica with older, wider bounds.
+pub const EMPTY_SNAPSHOT_PERIOD: Duration = Duration::from_secs(5);
+/// The most bytes of a snapshot that a node accepts below its reserve.
+pub const EMPTY_SNAPSHOT_BYTES_MAX: u64 = 256 << 10;

@@ -104,6 +104,8 @@ pub(crate) struct Group {
     pub bulk_bytes: usize,
     pub bulk_upto: u64,
     pub large_appends: LargeAppends,
+    /// When a node with a full disk may be offered a snapshot again.
+    pub next_empty_snapshot: Duration,
     pub destroy: bool,
     learned: HashMap<u64, NodeId>,
     election_ticks: u32,
@@ -219,6 +221,7 @@ impl Group {
             bulk_bytes: 0,
             bulk_upto: 0,
             large_appends: LargeAppends::default(),
+            next_empty_snapshot: Duration::ZERO,
             destroy: false,
             learned: HashMap::new(),
             election_ticks: first_ticks,

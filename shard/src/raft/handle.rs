@@ -13,14 +13,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::bounds::Bounds;
 use super::busy::Busy;
-use super::config::UNCOMMITTED_BYTES_MAX;
+use super::config::{EMPTY_SNAPSHOT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 use super::held::{Proposal, Urgency};
 use super::machine::{
     ChangeError, GroupStatus, Handover, LeaseState, MachineFactory, ProposeError, ReplicaChange,
 };
 use super::quiet::bucket_of;
 use super::shared::{GroupShared, RaftMetrics};
-use crate::disk::{DiskGuard, DiskState, DiskView};
+use crate::disk::{DiskGuard, DiskState, DiskView, floor_of};
 use crate::engine::Engine;
 use crate::incarnations::Incarnations;
 use crate::log::LogStore;
@@ -445,12 +445,16 @@ impl RaftHandle {
         let _ = self.shared.disk.set(disk);
     }
 
-    /// Whether this node's disk stays above its reserve with so many more bytes of a snapshot.
-    pub fn has_room_for_snapshot(&self, bytes: u64) -> bool {
+    /// Whether this node's disk stays above its reserve with `more` bytes of a snapshot, besides
+    /// those that are `stored`. That of an empty range may use the reserve, because it frees space.
+    pub fn has_room_for_snapshot(&self, stored: u64, more: u64) -> bool {
         self.shared.disk.get().is_none_or(|disk| {
-            let is_above = disk.state_before_writing(bytes) == DiskState::Ok;
-            let room = disk.room(bytes);
+            let is_above = disk.state_before_writing(more) == DiskState::Ok;
+            let room = disk.room(more);
+            let unflushed = || self.shared.deps.engine.metrics().unflushed_bytes;
             is_above && room.free > room.reserve
+                || stored + more <= EMPTY_SNAPSHOT_BYTES_MAX
+                    && room.free > floor_of(room.reserve) + unflushed()
         })
     }
 

@@ -22,6 +22,7 @@ pub mod config;
 mod control;
 mod deferred;
 mod deferring;
+mod emptied;
 mod encoding;
 mod group;
 pub mod handle;

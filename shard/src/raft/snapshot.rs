@@ -48,8 +48,15 @@ impl Worker {
     pub(super) fn start_snapshot(&mut self, range: RangeId, message: Message) {
         let peer = PeerId(message.to);
         let Some(group) = self.groups.get(&range) else { return };
-        // Rule S5: a node with a full disk would refuse the snapshot after it was built.
-        let has_room = |(to, _): &(NodeId, _)| !self.node.disks.read().full.contains_key(to);
+        // Rule S5: a node with a full disk gets only the snapshot of an empty range.
+        let is_full = |to: &NodeId| self.node.disks.read().full.contains_key(to);
+        let is_asked = group
+            .raw
+            .raft
+            .prs()
+            .get(message.to)
+            .is_some_and(|progress| progress.pending_request_snapshot != raft::INVALID_INDEX);
+        let has_room = |(to, _): &(NodeId, _)| !is_full(to) || is_asked && group.state.bytes == 0;
         let envelope = group.envelope(message.to, Vec::new()).filter(has_room);
         let (Some((to, envelope)), Some(sending)) = (envelope, Sending::begin(&self.node)) else {
             // Raft tries again when the follower next answers a heartbeat.
@@ -57,10 +64,11 @@ impl Worker {
             return;
         };
         let node = self.node.clone();
+        let must_be_empty = is_full(&to);
         self.node.deps.background.run(Box::new(move || {
             let number = BUILT.fetch_add(1, Ordering::Relaxed);
             let dir = node.config.snapshot_dir.join(format!("out-{}-{number}", range.0));
-            let built = build(&node, range, message, envelope, &dir);
+            let built = build(&node, (range, must_be_empty), message, envelope, &dir);
             let done_node = node.clone();
             let done: SnapshotDone = Box::new(move |ok: bool| {
                 let node = done_node;
@@ -119,6 +127,7 @@ impl Worker {
         RaftMetrics::inc(&self.node.metrics.engine_flushes);
         install(&*deps.engine, &*deps.log, &job, hard_state, &mut |_| {})
             .map_err(|e| e.to_string())?;
+        self.node.compact_if_full(&job.span, index)?;
         remove_files(&arrived.files);
         self.node.bounds.lock().set(range, &new.start, &new.end);
         group.raw.mut_store().reset(at, conf_state_of(&state)?);
@@ -204,7 +213,7 @@ fn export(
 /// Exports the range at the index Raft named or a later one.
 fn build(
     node: &NodeShared,
-    range: RangeId,
+    (range, must_be_empty): (RangeId, bool),
     mut message: Message,
     mut envelope: pb::RaftMessage,
     dir: &Path,
@@ -212,6 +221,9 @@ fn build(
     let index = message.get_snapshot().get_metadata().index;
     let Exported { state, encoded, files } =
         export(&*node.deps.engine, range, index, dir, &mut || {})?;
+    if must_be_empty && state.bytes > 0 {
+        return Err(String::from("the range has got rows, and the receiver's disk is full"));
+    }
     let descriptor = state.descriptor.clone().unwrap_or_default();
     let snapshot = message.mut_snapshot();
     snapshot.data = encoded;

@@ -192,11 +192,13 @@ impl Worker {
     fn remove_rows(&self, range: RangeId, descriptor: pb::RangeDescriptor) -> Result<(), String> {
         let engine = &self.node.deps.engine;
         let mut batch = Batch::new();
-        batch.delete_span(&KeySpan::new(descriptor.start, descriptor.end));
+        let span = KeySpan::new(descriptor.start, descriptor.end);
+        batch.delete_span(&span);
         batch.delete(Cf::Local, &local::range_state_key(range));
         engine.safe_points().remove(range);
         // Until this is durable, the tombstone makes the next start repeat the removal.
-        engine.write(&batch).and_then(|()| engine.flush()).map_err(|e| e.to_string())
+        engine.write(&batch).and_then(|()| engine.flush()).map_err(|e| e.to_string())?;
+        self.node.compact_if_full(&span, 0)
     }
 
     /// Removes an obsolete replica. The caller retries, because the replica may have to apply a

@@ -411,6 +411,7 @@ impl Worker {
                 MessageType::MsgPropose | MessageType::MsgTransferLeader => continue,
                 MessageType::MsgAppend if group.withholds_from(message.to, &self.node) => {
                     RaftMetrics::inc(&self.node.metrics.appends_withheld);
+                    group.offer_empty_snapshot(message.to, &*self.node.deps.engine, now);
                     continue;
                 }
                 MessageType::MsgAppend if group.large_appends.is_repeated(&message, now) => {

@@ -68,7 +68,7 @@ pub struct LocalTransport {
 
 impl LocalTransport {
     fn copy(&self, target: &RaftHandle, files: &[SnapshotFile]) -> std::io::Result<Vec<PathBuf>> {
-        if !target.has_room_for_snapshot(bytes_of(files)?) {
+        if !target.has_room_for_snapshot(0, bytes_of(files)?) {
             return Err(std::io::ErrorKind::StorageFull.into());
         }
         std::fs::create_dir_all(target.snapshot_dir())?;

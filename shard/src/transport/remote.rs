@@ -331,6 +331,7 @@ struct SnapshotReceiver {
     message: Option<pb::RaftMessage>,
     files: Vec<SnapshotFile>,
     open: Option<(std::fs::File, crc32fast::Hasher)>,
+    stored_bytes: u64,
     handed_over: bool,
 }
 
@@ -342,14 +343,22 @@ fn io_failed(error: std::io::Error) -> Status {
 
 impl SnapshotReceiver {
     fn new(handle: RaftHandle) -> Self {
-        Self { handle, message: None, files: Vec::new(), open: None, handed_over: false }
+        Self {
+            handle,
+            message: None,
+            files: Vec::new(),
+            open: None,
+            stored_bytes: 0,
+            handed_over: false,
+        }
     }
 
     fn take(&mut self, chunk: pb::SnapshotChunk) -> Result<(), Status> {
         let bytes = if let Some(Part::Data(data)) = &chunk.part { data.len() } else { 0 };
-        if !self.handle.has_room_for_snapshot(bytes as u64) {
+        if !self.handle.has_room_for_snapshot(self.stored_bytes, bytes as u64) {
             return Err(Status::resource_exhausted("the disk is below its reserve"));
         }
+        self.stored_bytes += bytes as u64;
         match chunk.part {
             Some(Part::Head(head)) => self.head(head),
             Some(Part::Data(data)) => {

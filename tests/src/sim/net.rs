@@ -427,7 +427,7 @@ impl Net {
     }
 
     fn hand_over(&self, raft: &RaftHandle, snapshot: OutgoingSnapshot) {
-        if !raft.has_room_for_snapshot(bytes_of(&snapshot.files).unwrap_or(0)) {
+        if !raft.has_room_for_snapshot(0, bytes_of(&snapshot.files).unwrap_or(0)) {
             self.trace.event("a snapshot was refused: the disk is full");
             return snapshot.finish(false);
         }

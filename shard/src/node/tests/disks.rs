@@ -77,6 +77,34 @@ async fn a_leader_with_room_admits_only_deletes_when_it_needs_a_full_follower() 
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_node_gives_up_the_rows_of_a_cleared_range() {
+    let (cluster, spaces) = cluster().await;
+    cluster.split(&key("z")).await;
+    let (_, dropped) = cluster.split(&key("a")).await;
+    cluster.commit(&key("b"), &[7; 1000]).await.expect("committed");
+    let bytes_on_last = || {
+        let node = cluster.nodes[2].as_ref().expect("it runs");
+        node.ranges().replica(RangeId(dropped.range_id)).map(|replica| replica.state().bytes)
+    };
+    until("it has the row", || async { bytes_on_last().filter(|bytes| *bytes > 0) }).await;
+    spaces[2].set(LOW);
+    cluster.wait_for_full_disks(1).await;
+    until("another node leads", || async {
+        cluster.leader_of(RangeId(dropped.range_id)).filter(|node| !node.disk_is_full())
+    })
+    .await;
+    let clear = pb::ClearSpanRequest {
+        start: dropped.start.clone(),
+        end: dropped.end.clone(),
+        unused_since: 1,
+        at_once: true,
+    };
+    cluster.send(&key("a"), Ask::ClearSpan(clear)).await.expect("it is cleared");
+    until("it has no row", || async { bytes_on_last().filter(|bytes| *bytes == 0) }).await;
+    cluster.stop().await;
+}
+
 /// As under a leader of an older release, which does not know of the follower's disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_without_room_drops_entries_by_itself() {
@@ -90,7 +118,7 @@ async fn a_follower_without_room_drops_entries_by_itself() {
     let node = cluster.nodes[full].clone().expect("it runs");
     let dropped = || node.raft().metrics().appends_dropped.load(Ordering::Relaxed);
     until("it drops entries", || async { (dropped() > 0).then_some(()) }).await;
-    assert!(!node.raft().has_room_for_snapshot(0));
+    assert!(!node.raft().has_room_for_snapshot(0, 0));
     spaces[full].set(SetSpace::TOTAL_BYTES);
     let replicas = || node.ranges().replicas().len();
     until("it applies the split", || async { (replicas() == 3).then_some(()) }).await;
