@@ -133,6 +133,19 @@ fn query() -> BoxedStrategy<String> {
     forms(FORMS, [number(), condition(), Just(String::new()).boxed()])
 }
 
+/// SQL leaves open in which order a `WHERE` evaluates the parts of a conjunction, so one part may
+/// spare a row the error of another. Returns the rows that pass, if the query has such a filter.
+fn rows_of_any_order(db: &MemDb, sql: &str, count: usize) -> Option<Vec<Vec<Option<String>>>> {
+    let filter = sql.strip_prefix("(SELECT k FROM t WHERE ")?.strip_suffix(" ORDER BY k + 0)")?;
+    let is_conjunction = filter.contains(" AND ") || filter.contains("(NOT ");
+    let passes = |key: &usize| {
+        let value = answer(db, &format!("SELECT {filter} FROM t WHERE k = {key}"));
+        value.is_ok_and(|rows| rows[0][0].as_deref() == Some("t"))
+    };
+    let row = |key: usize| vec![Some(key.to_string())];
+    is_conjunction.then(|| (0..count).filter(passes).map(row).collect())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
@@ -152,6 +165,12 @@ proptest! {
                 prop_assert!(code.starts_with("22") || code == "0A000", "{} in {}", code, sql);
             }
             let [expected, found] = answers.map(Result::ok);
+            if expected.is_some() != found.is_some()
+                && let Some(kept) = rows_of_any_order(&by_rows, sql, rows.len())
+            {
+                prop_assert_eq!(expected.or(found), Some(kept), "{}", sql);
+                continue;
+            }
             prop_assert_eq!(expected, found, "{}", sql);
         }
     }
