@@ -119,6 +119,7 @@ features! {
     OrderedChanges = 39, "the order of a transaction's changes in the stream";
     BuiltFiles = 40, "log entries that carry a sorted file";
     SlicedEntries = 40, "large log entries that travel beside their message";
+    PreparedTransactions = 41, "prepared transactions";
 }
 
 /// The format of the first release.

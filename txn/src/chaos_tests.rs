@@ -19,6 +19,7 @@ use self::readers::Reader;
 use crate::clock::Hlc;
 use crate::config::{LEASE_WAIT, MAX_CLOCK_OFFSET, TXN_FLOOR_LAG, TXN_TTL};
 use crate::coordinator::parts::PartsCoordinator;
+use crate::coordinator::promise::PromiseCoordinator;
 use crate::coordinator::{Coordinator, Outcome, Plan};
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
@@ -51,6 +52,9 @@ type MachineNo = usize;
 enum Machine {
     Commit(Coordinator),
     InParts(Box<PartsCoordinator>, parts::Unsent),
+    Promise(Box<PromiseCoordinator>),
+    /// A transaction manager that has sent its decision on a prepared transaction.
+    Manager(TxnMeta),
     /// A recovery, and the call that waits for it.
     Recover(Recovery, Option<(MachineNo, CallId)>),
     Dead,
@@ -62,7 +66,8 @@ impl Machine {
         match self {
             Self::Commit(m) => Some(m.txn()),
             Self::InParts(m, _) => Some(m.txn()),
-            Self::Recover(..) | Self::Dead => None,
+            Self::Promise(m) => Some(m.txn()),
+            Self::Manager(_) | Self::Recover(..) | Self::Dead => None,
         }
     }
 }
@@ -72,6 +77,8 @@ impl std::fmt::Display for Machine {
         match self {
             Self::Commit(m) => write!(f, "{m}"),
             Self::InParts(m, _) => write!(f, "{m:?}"),
+            Self::Promise(m) => write!(f, "{m:?}"),
+            Self::Manager(txn) => write!(f, "finishes {txn}"),
             Self::Recover(m, _) => write!(f, "{m}"),
             Self::Dead => f.write_str("dead"),
         }
@@ -149,6 +156,8 @@ struct World {
     declines: bool,
     /// Some transactions commit in parts.
     has_parts: bool,
+    /// The transaction managers, if some transactions are prepared.
+    managers: Option<prepared::Managers>,
 }
 
 /// Ended versions are kept this long. Some transactions have read before that.
@@ -198,6 +207,7 @@ impl World {
             patient: false,
             declines: false,
             has_parts: false,
+            managers: None,
         }
     }
 
@@ -270,7 +280,7 @@ impl World {
             TxnMeta { id: TxnId(id), anchor: writes[0].key.clone(), commit_start: self.clock() };
         let plan = Plan { txn, writes, checks, lock_owner: None, who: None };
         self.plans.insert(plan.txn.id, plan.clone());
-        let coordinator = self.coordinator_for(plan);
+        let coordinator = self.promiser_for(&plan).unwrap_or_else(|| self.coordinator_for(plan));
         self.machines.push(coordinator);
         self.input(self.machines.len() - 1, Input::Start);
     }
@@ -281,6 +291,12 @@ impl World {
             let actions = match &mut self.machines[machine] {
                 Machine::Commit(m) => m.step(self.now, input),
                 Machine::InParts(m, _) => m.step(self.now, input),
+                Machine::Promise(m) => m.step(self.now, input),
+                Machine::Manager(txn) => {
+                    let txn = txn.clone();
+                    self.manager_hears(txn, input);
+                    Vec::new()
+                }
                 Machine::Recover(m, _) => m.step(self.now, input),
                 Machine::Dead => Vec::new(),
             };
@@ -416,6 +432,9 @@ impl World {
         if self.has_parts {
             self.give_up_early();
         }
+        if self.managers.is_some() {
+            self.manage();
+        }
         if self.rng.percent(10) {
             self.read_closed();
         }
@@ -519,6 +538,7 @@ impl World {
         }
         self.settle();
         self.check();
+        self.check_prepared();
         self.outcomes
     }
 
@@ -542,7 +562,8 @@ impl World {
                 }
             }
             let left: Vec<_> = (0..self.ranges.len()).flat_map(|at| self.leftovers(at)).collect();
-            if left.is_empty() {
+            let has_prepared = self.decide_all();
+            if left.is_empty() && !has_prepared {
                 return;
             }
             // Coordinators without a heartbeat meanwhile have expired.
@@ -611,5 +632,6 @@ mod oracle;
 mod parts;
 #[cfg(feature = "injected-bugs")]
 mod plants;
+mod prepared;
 mod ranges;
 mod readers;

@@ -87,6 +87,13 @@ pub const PART_KEYS_MAX: usize = 1_024;
 pub const PART_BYTES_MAX: usize = 1 << 20;
 /// The parts of one transaction in flight at a time; other requests run in between.
 pub const PARTS_AT_ONCE: usize = 4;
+/// The most keys that a prepared transaction writes or locks. Each has a lock in its leader's
+/// memory, and its record lists them all (rule P17).
+pub const PREPARED_KEYS_MAX: usize = 100_000;
+/// The most bytes of those keys.
+pub const PREPARED_KEY_BYTES_MAX: usize = 8 << 20;
+/// The most bytes of its writes.
+pub const PREPARED_BYTES_MAX: usize = 128 << 20;
 /// The files of one load that are on their way at a time.
 pub const FILES_AT_ONCE: usize = 3;
 /// How long a request waits for a reservation before it aborts that transaction (rule I6).

@@ -159,6 +159,20 @@ pub enum Bug {
     SealUnheeded,
     /// B4: the commit timestamp is chosen without regard to the pushes of readers.
     PushesForgotten,
+    /// Writers ignore the stored row locks of a prepared transaction (P17).
+    StoredRowLocksOverlooked,
+    /// A commit's check ignores a prepared transaction that has committed above it (P17).
+    LaterCommitOverlooked,
+    /// A recovery's verdict aborts a prepared transaction (P18).
+    PromiseBroken,
+    /// A promise is not tested against the transaction floor (P20).
+    PromiseUnfenced,
+    /// A reader pushes a prepared transaction while its commit is being replicated (P19).
+    FinishUnheeded,
+    /// A prepared transaction commits without regard to the readers that have pushed it (P19).
+    FinishedBelowReads,
+    /// A strong table lock does not wait for prepared transactions (P20).
+    PreparedTablesOverlooked,
     /// I2: an index keeps the entries of rows that changed while it was loaded.
     StaleEntriesKept,
     /// I3: a range clears a dropped table at once, and leaves its safe point where it was.

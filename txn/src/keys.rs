@@ -99,6 +99,8 @@ pub enum SystemClass {
     StreamRecords = 0x6c,
     /// Subscriptions and their progress (rule O6).
     Subscriptions = 0x70,
+    /// The anchors of prepared transactions, by their names (rule P18). They never have a row.
+    PreparedTransactions = 0x74,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.

@@ -12,6 +12,7 @@ use prost::Message;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use crate::keys::{self, KeyError, Pretty};
+use crate::leader::row_locks::Mode;
 
 /// Bytes of the state that do not decode: the disk is corrupt, or a newer release wrote them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -303,6 +304,8 @@ pub struct Lock {
     /// The writes that this lock stands for, if it is a part's (rule B2). `value` then only says
     /// whether the first key is deleted.
     pub part: Option<pb::Part>,
+    /// The client prepares the transaction, so readers push it (rule P19).
+    pub is_pushable: bool,
 }
 
 impl Lock {
@@ -321,6 +324,7 @@ impl Lock {
             value: self.value.clone().unwrap_or_default(),
             known_absent: self.known_absent,
             part: self.part.clone(),
+            is_pushable: self.is_pushable,
         }
         .encode_to_vec()
     }
@@ -343,6 +347,7 @@ impl Lock {
             value: (!m.delete).then_some(m.value),
             known_absent: m.known_absent,
             part: m.part,
+            is_pushable: m.is_pushable,
         })
     }
 }
@@ -373,7 +378,7 @@ pub struct Record {
     pub receipt: Bytes,
 }
 
-/// The states of a record; all but `Refused` stand at the anchor only.
+/// The states of a record; all but `Refused` and `RowLock` stand at the anchor only.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecordState {
     /// Committed as soon as every key holds its lock.
@@ -385,6 +390,22 @@ pub enum RecordState {
     Preparing {
         /// Every key that has a lock; none while the record is [open](Record::is_open).
         keys: Vec<Bytes>,
+    },
+    /// Promised to the client, who alone decides it (rule P18).
+    Prepared {
+        /// Every key that has a lock or a stored row lock.
+        keys: Vec<Bytes>,
+        /// The transaction commits above this.
+        least_commit_ts: Timestamp,
+        /// What gateways need to know of the transaction.
+        description: Bytes,
+    },
+    /// The transaction has locked this key's row, until it is resolved (rule P17).
+    RowLock {
+        /// Where its record is.
+        anchor: Bytes,
+        /// How strong the lock is.
+        mode: Mode,
     },
     /// Decided.
     Committed {
@@ -413,10 +434,28 @@ impl Record {
         match &self.state {
             RecordState::Committed { ts, .. } => Some(Verdict::Committed(*ts)),
             RecordState::Aborted => Some(Verdict::Aborted),
-            RecordState::Staging { .. } | RecordState::Preparing { .. } | RecordState::Refused => {
-                None
-            }
+            RecordState::Staging { .. }
+            | RecordState::Preparing { .. }
+            | RecordState::Prepared { .. }
+            | RecordState::RowLock { .. }
+            | RecordState::Refused => None,
         }
+    }
+
+    /// Whether the transaction waits for its client's decision (rule P18).
+    pub fn is_prepared(&self) -> bool {
+        matches!(self.state, RecordState::Prepared { .. })
+    }
+
+    /// Whether writers of the key have to look for it. A replica counts such records (rule P5).
+    pub fn concerns_writers(&self) -> bool {
+        matches!(self.state, RecordState::Refused | RecordState::RowLock { .. })
+    }
+
+    /// The owner and the mode, if this is a stored row lock of the transaction `id`.
+    pub fn row_lock(&self, id: TxnId) -> Option<(TxnMeta, Mode)> {
+        let RecordState::RowLock { anchor, mode } = &self.state else { return None };
+        Some((TxnMeta { id, anchor: anchor.clone(), commit_start: self.commit_start }, *mode))
     }
 
     /// Whether the transaction still prepares parts, so that readers may push it (rule B4).
@@ -429,7 +468,10 @@ impl Record {
         let kind = match &self.state {
             RecordState::Committed { one_range, .. } => *one_range,
             RecordState::Aborted | RecordState::Refused => true,
-            RecordState::Staging { .. } | RecordState::Preparing { .. } => false,
+            RecordState::Staging { .. }
+            | RecordState::Preparing { .. }
+            | RecordState::Prepared { .. }
+            | RecordState::RowLock { .. } => false,
         };
         kind && self.commit_start < floor
     }
@@ -456,7 +498,8 @@ impl Record {
             RecordState::Preparing { keys } => State::Preparing(staging(keys)),
             RecordState::Committed { ts, .. } => State::Verdict(Verdict::Committed(*ts).to_pb()),
             RecordState::Aborted => State::Verdict(Verdict::Aborted.to_pb()),
-            RecordState::Refused => State::Missing(true),
+            RecordState::Prepared { .. } => State::Prepared(true),
+            RecordState::Refused | RecordState::RowLock { .. } => State::Missing(true),
         };
         pb::TxnStatus { state: Some(state) }
     }
@@ -481,6 +524,17 @@ impl Record {
                 m.keys = keys.clone();
                 m.one_range = *one_range;
             }
+            RecordState::Prepared { keys, least_commit_ts, description } => {
+                m.set_state(State::Prepared);
+                m.keys = keys.clone();
+                m.least_commit_ts = least_commit_ts.0;
+                m.description = description.clone();
+            }
+            RecordState::RowLock { anchor, mode } => {
+                m.set_state(State::RowLock);
+                m.anchor = anchor.clone();
+                m.set_mode(mode.to_pb());
+            }
             RecordState::Aborted => m.set_state(State::Aborted),
             RecordState::Refused => m.set_state(State::Refused),
         }
@@ -504,6 +558,14 @@ impl Record {
                 keys: m.keys,
                 one_range: m.one_range,
             },
+            State::Prepared => RecordState::Prepared {
+                keys: m.keys,
+                least_commit_ts: Timestamp(m.least_commit_ts),
+                description: m.description,
+            },
+            State::RowLock => {
+                RecordState::RowLock { mode: Mode::from_pb(m.mode()), anchor: m.anchor }
+            }
             State::Aborted => RecordState::Aborted,
             State::Refused => RecordState::Refused,
         };
@@ -534,6 +596,13 @@ impl fmt::Display for Record {
                 if *one_range {
                     f.write_str(" no-locks")?;
                 }
+            }
+            RecordState::Prepared { keys, .. } => {
+                f.write_str("prepared")?;
+                list(f, keys)?;
+            }
+            RecordState::RowLock { anchor, mode } => {
+                write!(f, "row-lock {mode:?} anchor={}", Pretty(anchor))?;
             }
             RecordState::Aborted => f.write_str("aborted")?,
             RecordState::Refused => f.write_str("refused")?,

@@ -61,6 +61,7 @@ proptest! {
     fn lock_comes_back(txn in meta(), min in reading(), local in reading(),
                        value in proptest::option::of(bytes()), known_absent in any::<bool>()) {
         let lock = Lock {
+is_pushable: false,
             part: None,
             txn, min_commit_ts: min, local_ts: local, value, known_absent };
         prop_assert_eq!(Lock::decode(&lock.encode()), Ok(lock));

@@ -217,6 +217,8 @@ fn request(body: &pb::range_request::Body) -> String {
             }
         }
         Body::Seal(m) => format!("seal {}", list(&m.keys)),
+        Body::StoreRowLocks(m) => format!("store {} row locks", m.locks.len()),
+        Body::Promise(m) => format!("promise {}", list(&m.keys)),
         Body::Close(m) if m.record => String::from("close record"),
         Body::Close(m) => format!("close {}", Pretty(&m.key)),
         Body::Resolve(m) => {
@@ -244,6 +246,8 @@ fn request(body: &pb::range_request::Body) -> String {
         | Body::Checksum(_)
         | Body::Draw(_)
         | Body::Changes(_)
+        | Body::Finish(_)
+        | Body::ListPrepared(_)
         | Body::CloseTimestamp(_) => String::from("not a transaction's"),
     }
 }

@@ -62,6 +62,7 @@ fn error(args: &Args) -> Result<pb::RangeError, Box<dyn Error>> {
         "conflict" => Kind::Conflict(pb::Conflict { key, ..Default::default() }),
         "exists" => Kind::AlreadyExists(pb::AlreadyExists { key }),
         "locked" => Kind::Locked(pb::Locked {
+            is_pushable: false,
             is_part: false,
             is_reservation: false,
             key,
@@ -129,6 +130,7 @@ impl StepRunner {
             "stands" => reply(
                 args,
                 Body::Verdict(pb::VerdictResponse {
+                    is_prepared: false,
                     verdict: args.verdict()?,
                     resolved: !args.has("unresolved"),
                 }),

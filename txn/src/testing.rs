@@ -9,7 +9,8 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use crate::apply::{Applied, ApplyError, Event, Floors, Mutation, StateView, ViewError, apply};
 use crate::keys::{KeySpan, Pretty};
 use crate::leader::DecidedLock;
-use crate::state::{Interval, Lock, Record, Version};
+use crate::leader::row_locks::Mode;
+use crate::state::{Interval, Lock, Record, TxnMeta, Version};
 
 /// A range's state in ordered maps.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -140,6 +141,12 @@ impl StateView for MemView {
 
     fn record(&self, key: &[u8], id: TxnId) -> Result<Option<Record>, ViewError> {
         Ok(self.records.get(&(Bytes::copy_from_slice(key), id)).cloned())
+    }
+
+    fn row_locks(&self, key: &[u8]) -> Result<Vec<(TxnMeta, Mode)>, ViewError> {
+        let key = Bytes::copy_from_slice(key);
+        let all = self.records.range((key.clone(), TxnId(0))..=(key, TxnId(u128::MAX)));
+        Ok(all.filter_map(|((_, id), record)| record.row_lock(*id)).collect())
     }
 
     fn first_event_after(

@@ -477,6 +477,7 @@ impl KvClient {
                 self.commits.aborted.fetch_add(1, Ordering::Relaxed);
                 Err(self.aborted(&reason))
             }
+            Outcome::Prepared => Err(SqlError::internal("a commit has only prepared")),
             Outcome::Unknown => {
                 self.commits.unknown.fetch_add(1, Ordering::Relaxed);
                 Err(errors::unknown("no answer came in time from the ranges it wrote"))

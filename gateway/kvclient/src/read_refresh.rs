@@ -201,6 +201,7 @@ impl Txn {
                     upto: upto.0,
                     checks: checks.clone(),
                     pushed: self.pushed_beyond(upto),
+                    purpose: pb::CheckPurpose::Read.into(),
                 }),
             };
             self.counters.rpc_rounds.fetch_add(1, Ordering::Relaxed);

@@ -153,6 +153,7 @@ async fn a_lock_met_while_the_clock_is_off_is_not_asked_about_again_and_again() 
     };
     let lock = pb::Locked {
         is_part: false,
+        is_pushable: false,
         is_reservation: false,
         key: Bytes::from("a"),
         txn: Some(txn),

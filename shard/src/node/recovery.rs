@@ -71,12 +71,19 @@ fn list_transactions(
                 survey.present.extend((key != txn.anchor).then(|| at(txn.id, key)));
                 survey.present.extend(has_record.then(|| at(txn.id, &txn.anchor)));
                 survey.expected.push(at(txn.id, &txn.anchor));
-            } else if let RecordState::Staging { keys } | RecordState::Preparing { keys } =
-                Record::decode(value)?.state
-            {
-                let (anchor, id) = decode_record_key(key)?;
-                survey.present.push(at(id, &anchor));
-                survey.expected.extend(keys.iter().map(|key| at(id, key)));
+            } else {
+                let (key, id) = decode_record_key(key)?;
+                match Record::decode(value)?.state {
+                    RecordState::Staging { keys }
+                    | RecordState::Preparing { keys }
+                    | RecordState::Prepared { keys, .. } => {
+                        survey.present.push(at(id, &key));
+                        survey.expected.extend(keys.iter().map(|key| at(id, key)));
+                    }
+                    RecordState::RowLock { .. } => survey.present.push(at(id, &key)),
+                    RecordState::Committed { .. } | RecordState::Aborted | RecordState::Refused => {
+                    }
+                }
             }
             rows.next();
         }

@@ -363,6 +363,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
     for (key, record) in [(&a, pb::RecordKind::Staging), (&z, pb::RecordKind::NoRecord)] {
         let anchor = record == pb::RecordKind::Staging;
         let request = pb::PrepareRequest {
+            is_pushable: false,
             is_part: false,
             reserved_bytes: 0,
             txn: Some(txn.clone()),
@@ -411,6 +412,7 @@ async fn silent_coordinator_expires_and_its_anchor_is_closed() {
     let anchor = key("a");
     let txn = cluster.txn(&anchor);
     let prepare = pb::PrepareRequest {
+        is_pushable: false,
         is_part: false,
         reserved_bytes: 0,
         txn: Some(txn.clone()),
@@ -756,6 +758,7 @@ async fn leftovers_go_to_the_gateway_and_the_meta_range_knows_every_node() {
     let cluster = Cluster::start(3).await;
     let anchor = key("a");
     let prepare = pb::PrepareRequest {
+        is_pushable: false,
         is_part: false,
         reserved_bytes: 0,
         txn: Some(cluster.txn(&anchor)),

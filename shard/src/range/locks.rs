@@ -209,6 +209,7 @@ impl Replica {
             // Under the mutex: a key that left the lock table is visible in it (rule P1).
             let rows = node.engine.current();
             let view = EngineView::new(&*rows, core.span()).with_deletes(&self.deletes);
+            let view = view.with_refusals(self.refusals.load(Ordering::Acquire) > 0);
             let mut woken = Vec::new();
             let leader = self.leader(&mut core, term)?;
             let now = node.clock.monotonic();

@@ -45,6 +45,7 @@ pub mod meta;
 pub mod metrics;
 mod newest_events;
 mod partners;
+mod prepared;
 mod reads;
 pub mod replica;
 mod requests;

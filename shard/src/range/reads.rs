@@ -19,6 +19,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{KeyRead, Timestamp, TxnId, pb};
 use quorate_txn::apply::{StateView as _, ViewError, checks};
+use quorate_txn::config::LOOKUP_WAIT;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys;
 use quorate_txn::leader::{DecidedLock, LeaderState, ReadSet, ReadStart, Window, uncertain};
@@ -661,8 +662,11 @@ impl Replica {
                 view.record_again(&txn.anchor, txn.id, known).map_err(|e| self.broken(&e))?;
             let now = clock.monotonic();
             let mut answer = leader.lookup(txn, record, now)?;
-            leader.push(record, push_to, &mut answer);
-            (answer, leader.expires_at(txn.id).saturating_sub(now))
+            leader.push((txn, record), push_to, &mut answer);
+            match record.is_some_and(Record::is_prepared) {
+                true => (answer, LOOKUP_WAIT),
+                false => (answer, leader.expires_at(txn.id).saturating_sub(now)),
+            }
         };
         self.still_leads(term)?;
         Ok(found)

@@ -120,6 +120,10 @@ pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
         Ask::Prepare(r) => first_row(&r.writes),
         Ask::Commit(r) => first_row(&r.writes),
         Ask::Seal(r) => anchor(&r.txn),
+        Ask::StoreRowLocks(r) => r.locks.first().map(|lock| lock.key.clone()),
+        Ask::Promise(r) => anchor(&r.txn),
+        Ask::Finish(r) => anchor(&r.txn),
+        Ask::ListPrepared(r) => Some(r.start.clone()),
         Ask::Verdict(r) => anchor(&r.txn),
         Ask::Close(r) => Some(r.key.clone()),
         Ask::Resolve(r) => r.keys.first().cloned(),
@@ -176,6 +180,12 @@ impl Replica {
                 self.commit(epoch, r, deadline).await
             }
             Ask::Seal(r) => Box::pin(self.seal(epoch, r, deadline)).await,
+            Ask::StoreRowLocks(r) => Box::pin(self.store_row_locks(epoch, r, deadline)).await,
+            Ask::Promise(r) => Box::pin(self.promise(epoch, r, deadline)).await,
+            Ask::Finish(r) => Box::pin(self.finish(epoch, r, deadline)).await,
+            Ask::ListPrepared(r) => {
+                Box::pin(self.retry(deadline, || self.list_prepared(epoch, &r))).await
+            }
             Ask::Verdict(r) => {
                 RangeMetrics::inc(&metrics.verdicts);
                 Box::pin(self.verdict(epoch, r, deadline)).await
@@ -261,6 +271,7 @@ impl Replica {
                         WaitOn::Lock(..)
                         | WaitOn::Part(..)
                         | WaitOn::Reservation(..)
+                        | WaitOn::Pushable(..)
                         | WaitOn::Resolve(..) => *lock_wait_ends
                             .get_or_insert_with(|| deadline.min(now() + LOCK_WAIT_MAX)),
                     };

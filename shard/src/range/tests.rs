@@ -445,6 +445,7 @@ async fn a_sweep_finds_what_is_left_over_in_bounded_steps() {
     for n in 0..count {
         let name = format!("k{n:03}");
         let request = pb::PrepareRequest {
+            is_pushable: false,
             is_part: false,
             reserved_bytes: 0,
             txn: Some(meta(100 + n as u128, &name, start)),

@@ -71,6 +71,9 @@ impl Replica {
             // Admission checks that the other keys lie between these two.
             keys = keys.first().into_iter().chain(keys.last()).copied().collect();
         }
+        if request.is_pushable {
+            self.check_prepared_format()?;
+        }
         if request.record() != pb::RecordKind::NoRecord {
             // The record is kept where the anchor is.
             keys.extend(request.txn.as_ref().map(|txn| &txn.anchor));
@@ -239,7 +242,7 @@ impl Replica {
     }
 
     /// Replicates a command that needs no admission, for keys of this range.
-    async fn replicate(
+    pub(super) async fn replicate(
         &self,
         epoch: Option<pb::Epoch>,
         keys: &[&Bytes],

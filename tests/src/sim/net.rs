@@ -153,6 +153,10 @@ fn name_of(call: &pb::Call) -> String {
         Some(B::Checksum(_)) => "checksum",
         Some(B::Draw(_)) => "draw",
         Some(B::Changes(_)) => "changes",
+        Some(B::StoreRowLocks(_)) => "store row locks",
+        Some(B::Promise(_)) => "promise",
+        Some(B::Finish(_)) => "finish",
+        Some(B::ListPrepared(_)) => "list prepared",
         Some(B::TransferLeader(_) | B::ChangeReplicas(_) | B::RaiseSafePoint(_)) | None => "admin",
     });
     let mut names: Vec<_> = names.collect();

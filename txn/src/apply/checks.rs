@@ -106,6 +106,7 @@ pub fn locked(key: &Bytes, lock: &Lock) -> Refusal {
             min_commit_ts: lock.min_commit_ts.0,
             is_part: lock.part.is_some(),
             is_reservation: lock.is_reservation(),
+            is_pushable: lock.is_pushable,
         }),
         format!("key {} is locked by transaction {}", Pretty(key), lock.txn.id),
     )

@@ -133,9 +133,10 @@ impl Closed {
             Outcome::Refused(_) => Some(Self::Refused),
             Outcome::Status(status) => match status.state.as_ref()? {
                 State::Verdict(verdict) => Some(Self::Decided(Verdict::from_pb(verdict))),
-                State::Missing(_) | State::Preparing(_) | State::Staging(_) => {
-                    Some(Self::Undecided(status.clone()))
-                }
+                State::Missing(_)
+                | State::Preparing(_)
+                | State::Staging(_)
+                | State::Prepared(_) => Some(Self::Undecided(status.clone())),
             },
         }
     }

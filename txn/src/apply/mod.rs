@@ -2,7 +2,8 @@
 //! them, as a pure function of the state before it.
 //!
 //! One file a command: [`prepare`], [`commit`], [`seal`], [`verdict`], [`close`], [`resolve`],
-//! [`drop_record`], [`raise_floors`]; [`checks`] holds what prepare and one-range commit share.
+//! [`drop_record`], [`raise_floors`]; [`checks`] holds what prepare and one-range commit share, and
+//! [`prepared`] the commands of the transactions that clients prepare.
 //! Every answer, errors included, depends on the command and the replicated state alone, so all
 //! replicas agree. Term and epoch were checked before (rule L4).
 //!
@@ -34,6 +35,7 @@ pub mod close;
 pub mod commit;
 pub mod drop_record;
 pub mod prepare;
+pub mod prepared;
 pub mod raise_floors;
 pub mod resolve;
 pub mod seal;
@@ -46,6 +48,7 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use crate::keys::{KeySpan, Pretty};
+use crate::leader::row_locks::Mode;
 use crate::state::{DecodeError, Interval, Lock, Record, TxnMeta, Version};
 
 /// The start or the end of a version.
@@ -137,8 +140,10 @@ pub trait StateView {
     }
     /// The same for any key of a span.
     fn may_have_deletes(&self, span: &KeySpan, after: Timestamp) -> bool;
-    /// Whether any refusal stands in the range; `true` if that is not known. An implementation
-    /// that mirrors refusals in memory spares a look-up per written key (rule P5).
+    /// The stored row locks on a key (rule P17).
+    fn row_locks(&self, key: &[u8]) -> Result<Vec<(TxnMeta, Mode)>, ViewError>;
+    /// Whether any refusal or stored row lock stands in the range; `true` if that is not known. An
+    /// implementation that counts them in memory spares a look-up per written key (rule P5).
     fn refusals_stand(&self) -> bool {
         true
     }
@@ -353,6 +358,9 @@ pub fn apply(
         Body::Prepare(command) => prepare::apply(command, floors, view)?,
         Body::Commit(command) => commit::apply(command, floors, view)?,
         Body::Seal(command) => seal::apply(command, view)?,
+        Body::StoreRowLocks(command) => prepared::store_row_locks(command, floors),
+        Body::Promise(command) => prepared::promise(command, floors, view)?,
+        Body::Finish(command) => prepared::finish(command, view)?,
         Body::Verdict(command) => verdict::apply(command, floors, view)?,
         Body::Close(command) => close::apply(command, floors, view)?,
         Body::Resolve(command) => resolve::apply(command, view)?,

@@ -34,8 +34,12 @@ fn check_shape(command: &pb::PrepareCommand, txn: &TxnMeta) -> Result<(), &'stat
     if record && pb::RecordKind::try_from(command.record).is_err() {
         return Err("the kind of the record is unknown");
     }
+    let is_open = command.keys.is_empty() && command.record() != pb::RecordKind::Staging;
+    if command.is_pushable {
+        let is_valid = is_open && command.part.is_none();
+        return if is_valid { Ok(()) } else { Err("pushable locks have an open record") };
+    }
     if command.part.is_some() {
-        let is_open = command.keys.is_empty() && command.record() != pb::RecordKind::Staging;
         let is_valid = is_open && command.writes.len() == 1;
         return if is_valid { Ok(()) } else { Err("a part has one lock and an open record") };
     }
@@ -128,6 +132,7 @@ pub fn apply(
                 value: (!write.delete).then(|| write.value.clone()),
                 known_absent: write.known_absent,
                 part: command.part.clone(),
+                is_pushable: command.is_pushable,
             },
         });
     }

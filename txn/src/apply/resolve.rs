@@ -72,6 +72,11 @@ pub(super) fn all(
         {
             resolve(key, &lock, how, view, &mut mutations)?;
         }
+        if view.refusals_stand()
+            && view.record(key, id)?.is_some_and(|record| record.row_lock(id).is_some())
+        {
+            mutations.push(Mutation::RemoveRecord { key: key.clone(), id });
+        }
     }
     Ok(mutations)
 }

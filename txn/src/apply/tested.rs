@@ -7,7 +7,8 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use super::checks::Found;
 use super::{Applied, ApplyError, Event, Floors, StateView, ViewError, commit, prepare};
 use crate::keys::KeySpan;
-use crate::state::{Lock, Record, Version};
+use crate::leader::row_locks::Mode;
+use crate::state::{Lock, Record, TxnMeta, Version};
 
 /// The transaction of a tested command, and the index that its leader had applied at the test.
 pub fn test_of(body: &pb::command::Body) -> Option<(TxnId, u64)> {
@@ -92,6 +93,10 @@ impl StateView for Vacant {
     }
 
     fn droppable_records(&self, _: Timestamp, _: usize) -> Result<Vec<(Bytes, TxnId)>, ViewError> {
+        Ok(Vec::new())
+    }
+
+    fn row_locks(&self, _: &[u8]) -> Result<Vec<(TxnMeta, Mode)>, ViewError> {
         Ok(Vec::new())
     }
 

@@ -129,6 +129,7 @@ pub(crate) fn show(answer: &pb::range_response::Body) -> String {
     use pb::txn_status::State;
     let verdict = |v: &pb::Verdict| crate::state::Verdict::from_pb(v).to_string();
     let status = |s: &pb::TxnStatus| match &s.state {
+        Some(pb::txn_status::State::Prepared(_)) => String::from("prepared"),
         Some(State::Missing(_)) => String::from("missing"),
         Some(State::Preparing(_)) => String::from("preparing"),
         Some(State::Staging(_)) => String::from("staging"),
@@ -185,6 +186,7 @@ impl ApplyRunner {
         });
         Ok(match name {
             "prepare" => Body::Prepare(pb::PrepareCommand {
+                is_pushable: false,
                 part: None,
                 tested_at: None,
                 txn,

@@ -6,13 +6,20 @@
 use quorate_proto::{Timestamp, pb};
 
 use super::{Applied, ApplyError, Floors, Mutation, StateView, checks, meta_of, resolve};
+use crate::injected_bugs::Bug;
 use crate::state::{Record, RecordState, TxnMeta, Verdict};
 
 fn answer(verdict: Verdict) -> Applied {
     Applied::answer(pb::range_response::Body::Verdict(pb::VerdictResponse {
         verdict: Some(verdict.to_pb()),
-        resolved: false,
+        ..Default::default()
     }))
+}
+
+/// P18: a recovery or a coordinator that has missed the promise does not take it back.
+fn stays_prepared() -> Applied {
+    let response = pb::VerdictResponse { is_prepared: true, ..Default::default() };
+    Applied::answer(pb::range_response::Body::Verdict(response))
 }
 
 fn write(txn: &TxnMeta, record: Record, verdict: Verdict) -> Applied {
@@ -106,7 +113,9 @@ fn decide(
         (RecordState::Committed { ts, .. }, _) => Ok(answer(Verdict::Committed(ts))),
         (RecordState::Aborted, _) => Ok(answer(Verdict::Aborted)),
         // No lock can come to the anchor's key any more: it can only be aborted.
-        (RecordState::Refused, _) => Ok(abort(&txn)),
+        (RecordState::Refused | RecordState::RowLock { .. }, _) => Ok(abort(&txn)),
+        (RecordState::Prepared { .. }, _) if Bug::PromiseBroken.is_injected() => Ok(abort(&txn)),
+        (RecordState::Prepared { .. }, _) => Ok(stays_prepared()),
         (RecordState::Staging { .. } | RecordState::Preparing { .. }, Verdict::Aborted) => {
             Ok(abort(&txn))
         }

@@ -62,7 +62,7 @@ impl Oracle {
     }
 
     /// Where a transaction's value started, by key.
-    fn starts(&self, id: TxnId) -> BTreeMap<Bytes, Timestamp> {
+    pub fn starts(&self, id: TxnId) -> BTreeMap<Bytes, Timestamp> {
         let value = Bytes::from(format!("t{}", id.0));
         let mut at = BTreeMap::new();
         for (key, events) in &self.events {
@@ -117,7 +117,7 @@ impl World {
                 Some(Outcome::Aborted(_)) => {
                     assert!(at.is_empty(), "{id} was told aborted and is there: {at:?}");
                 }
-                Some(Outcome::Unknown) | None => {}
+                Some(Outcome::Prepared | Outcome::Unknown) | None => {}
             }
         }
         // What was read at a timestamp is what was there at it.

@@ -2,8 +2,9 @@
 
 use super::contention::run_kindly;
 use super::parts::run_with_parts;
+use super::prepared::{a_late_check_meets_a_prepared_commit, run_with_prepared};
 use super::run;
-use crate::injected_bugs::Bug;
+use crate::injected_bugs::{Bug, assert_found};
 
 /// Removing each of these rules is detected within the given number of seeds. The simulator of
 /// whole nodes has plants of its own; here messages are lost and repeated far more often. Rules
@@ -47,11 +48,25 @@ fn planted_mistakes_of_commits_in_parts_are_found() {
     assert_eq!(unseen_of(plants, |seed| drop(run_with_parts(seed))), []);
 }
 
+#[test]
+fn planted_mistakes_of_prepared_transactions_are_found() {
+    let plants: [Planted; 5] = [
+        ("P17", &[Bug::StoredRowLocksOverlooked], 1000),
+        ("P18", &[Bug::PromiseBroken], 1000),
+        ("P19", &[Bug::FinishUnheeded], 1000),
+        ("P19", &[Bug::FinishedBelowReads], 1000),
+        ("P20", &[Bug::PromiseUnfenced], 1000),
+    ];
+    assert_eq!(unseen_of(plants, |seed| drop(run_with_prepared(seed))), []);
+    assert_found("P17", Bug::LaterCommitOverlooked, a_late_check_meets_a_prepared_commit);
+}
+
 /// Without a mistake the same seeds find nothing.
 #[test]
 fn nothing_is_found_where_nothing_is_planted() {
     (0..3000).for_each(|seed| drop(run(seed)));
     (0..1000).for_each(|seed| drop(run_with_parts(seed)));
+    (0..1000).for_each(|seed| drop(run_with_prepared(seed)));
 }
 
 /// Of two rules that guard one another, either is enough here.

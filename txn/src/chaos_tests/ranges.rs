@@ -15,6 +15,7 @@ fn keys_of(body: &pb::range_request::Body, key: &Bytes) -> Vec<Bytes> {
             m.writes.iter().map(|w| w.key.clone()).chain(checks).collect()
         }
         Body::Resolve(m) => m.keys.clone(),
+        Body::StoreRowLocks(m) => m.locks.iter().map(|lock| lock.key.clone()).collect(),
         Body::Verdict(m) => m.resolve.iter().cloned().chain([key.clone()]).collect(),
         Body::Check(m) => m.checks.iter().map(|c| c.start.clone()).collect(),
         _ => vec![key.clone()],
@@ -29,6 +30,8 @@ fn command(body: pb::range_request::Body, now: Timestamp) -> pb::command::Body {
             To::Verdict(pb::VerdictCommand { txn: m.txn, verdict: m.verdict, resolve: m.resolve })
         }
         From::Seal(m) => To::Seal(pb::SealCommand { txn: m.txn, keys: m.keys, sealed_at: now.0 }),
+        From::StoreRowLocks(m) => To::StoreRowLocks(m),
+        From::Promise(m) => To::Promise(m),
         From::Close(m) => To::Close(pb::CloseCommand { txn: m.txn, key: m.key, record: m.record }),
         From::Resolve(m) => To::Resolve(pb::ResolveCommand {
             txn_id: m.txn_id,
@@ -81,6 +84,7 @@ impl World {
         let admission = match body {
             Body::Prepare(m) => leader.admit_prepare(&m, &view.floors, view, clock, self.now),
             Body::Commit(m) => leader.admit_commit(&m, &view.floors, view, clock),
+            Body::Finish(m) => leader.admit_finish(&m, view, clock),
             Body::Lookup(m) => {
                 let txn = m.txn.as_ref().and_then(TxnMeta::from_pb).expect("a look-up has one");
                 let record = view.records.get(&(txn.anchor.clone(), txn.id));
@@ -142,6 +146,9 @@ impl World {
                 sealed.max_read_ts = range.leader.max_read_ts().0;
             }
             self.oracle.note(&applied.mutations);
+            if let Some(managers) = &mut self.managers {
+                managers.note(&entry.body, &applied.mutations, range.view.floors.txn_floor);
+            }
             range.leader.applied(entry.ticket, &applied.mutations, self.now);
             let (machine, call) = entry.asker;
             self.messages.push(Message::Answer(machine, call, applied.answer));

@@ -34,7 +34,7 @@ impl World {
             match self.ranges[at].leader.begin_read_past(what, Window::exactly(ts), None, &pushed) {
                 ReadStart::Clear(decided) => break decided,
                 ReadStart::Refuse(pb::RangeError { kind: Some(Kind::Locked(lock)), .. })
-                    if lock.is_part
+                    if (lock.is_part || lock.is_pushable)
                         && let Some(id) = self.push(&lock, ts) =>
                 {
                     pushed.push(id)

@@ -26,6 +26,7 @@
 
 mod finish;
 pub mod parts;
+pub mod promise;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +75,8 @@ pub enum AbortReason {
 pub enum Outcome {
     /// All writes happened.
     Committed(Timestamp),
+    /// The client may commit the transaction at any later time (P18).
+    Prepared,
     /// No write happened, and none will under this id.
     Aborted(AbortReason),
     /// The outcome is unknown (`40003`).
@@ -87,15 +90,18 @@ impl fmt::Display for Outcome {
             Self::Aborted(AbortReason::Error(error)) => write!(f, "aborted: {}", error.message),
             Self::Aborted(AbortReason::Recovered) => f.write_str("aborted by recovery"),
             Self::Aborted(AbortReason::Deadline) => f.write_str("aborted: it took too long"),
+            Self::Prepared => f.write_str("prepared"),
             Self::Unknown => f.write_str("unknown"),
         }
     }
 }
 
 /// Only the older transaction waits (P13). A wait for a reservation ends with its abort (I6).
+/// No committer waits for a transaction that may stay prepared (P18).
 fn may_wait(txn: &TxnMeta, lock: &pb::Locked) -> bool {
     let holder = lock.txn.as_ref().and_then(TxnMeta::from_pb);
-    lock.is_reservation || holder.is_some_and(|holder| txn.age() < holder.age())
+    lock.is_reservation
+        || !lock.is_pushable && holder.is_some_and(|holder| txn.age() < holder.age())
 }
 
 #[derive(Debug, Clone, PartialEq)]

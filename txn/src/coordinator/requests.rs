@@ -90,6 +90,7 @@ impl Coordinator {
                     upto: self.max_min_commit_ts.0,
                     checks: checks.clone(),
                     pushed: Vec::new(),
+                    purpose: pb::CheckPurpose::Commit.into(),
                 };
                 (checks.first()?.start.clone(), Body::Check(request))
             }
@@ -139,6 +140,7 @@ impl Coordinator {
             keys: if at_anchor { self.all_keys() } else { Vec::new() },
             is_part: false,
             reserved_bytes: 0,
+            is_pushable: false,
             lock_owner: self.lock_owner(),
             who: self.plan.who.as_deref().cloned(),
         }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
+use super::prepared::stored_row_lock_of;
 use super::row_locks::Mode;
 use super::{LeaderState, Ticket, WaitOn, Waiting, busy};
 use crate::apply::checks::{self, Standing};
@@ -52,6 +53,8 @@ pub(super) struct Candidate<'a> {
     who: Option<&'a pb::LockOwner>,
     /// The request is a prepare: the transaction has keys in other ranges too.
     prepares: bool,
+    /// Apply may trust the leader's test (rule P15).
+    may_be_trusted: bool,
 }
 
 /// What the state let pass.
@@ -86,7 +89,7 @@ fn candidate<'a>(
         return Err(invalid("a key is written once in a transaction"));
     }
     let lock_owner = TxnId::from_bytes(lock_owner);
-    Ok(Candidate { txn, writes, checks, lock_owner, who, prepares })
+    Ok(Candidate { txn, writes, checks, lock_owner, who, prepares, may_be_trusted: true })
 }
 
 impl LeaderState {
@@ -105,7 +108,8 @@ impl LeaderState {
         let txn = request.txn.as_ref();
         let owner = (&request.lock_owner[..], request.who.as_ref());
         let candidate = match candidate(txn, &request.writes, &[], owner, true) {
-            Ok(candidate) => candidate,
+            // Its resolve also looks for stored row locks, so no replica may do that from memory.
+            Ok(candidate) => Candidate { may_be_trusted: !request.is_pushable, ..candidate },
             Err(why) => return Ok(error(why)),
         };
         if request.record != i32::from(pb::RecordKind::NoRecord) && self.serves() {
@@ -134,6 +138,7 @@ impl LeaderState {
                     min_commit_ts: ts.0,
                     local_ts: ts.0,
                     part: None,
+                    is_pushable: request.is_pushable,
                 })
             },
         )
@@ -233,7 +238,8 @@ impl LeaderState {
         let id = candidate.txn.id;
         let writes = candidate.writes.iter().map(|write| self.in_writers_way(&write.key, id, view));
         let checks = candidate.checks.iter().map(|check| self.in_checkers_way(check, &[id], view));
-        writes.chain(checks).find_map(Result::transpose).transpose()
+        let stored = std::iter::once_with(|| stored_row_lock_of(candidate.writes, id, view));
+        writes.chain(checks).chain(stored).find_map(Result::transpose).transpose()
     }
 
     /// The row lock that blocks a write, unless the write was prepared before: a prepare is not
@@ -298,7 +304,7 @@ impl LeaderState {
         let mut passed = Passed {
             writes: candidate.writes.iter().map(logged).collect(),
             newest: Timestamp::ZERO,
-            is_tested: true,
+            is_tested: candidate.may_be_trusted,
         };
         let is_prepared = |key: &[u8]| {
             has_locks && self.table.held(key).is_some_and(|(txn, _)| txn.id == candidate.txn.id)
@@ -355,6 +361,8 @@ pub(super) fn wait_or_refuse(candidate: &Candidate<'_>, waiting: Waiting) -> Adm
         }
         // The gateway waits for it, and then aborts its transaction (I6).
         WaitOn::Reservation(..) => error(waiting.give_up()),
+        // Its client may never decide it (P18).
+        WaitOn::Pushable(..) => error(waiting.give_up()),
         WaitOn::Lock(..) | WaitOn::Part(..) | WaitOn::Resolve(..) | WaitOn::InFlight(_) => {
             Admission::Wait(waiting)
         }

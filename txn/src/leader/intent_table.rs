@@ -28,6 +28,28 @@ struct Held {
     local_ts: Timestamp,
     /// By a hint (rule P10): when its transaction committed.
     committed: Option<Timestamp>,
+    is_pushable: bool,
+}
+
+impl Held {
+    /// What a request waits for at the lock.
+    fn waiting_at(&self, key: &Bytes) -> Waiting {
+        let on = match self.committed {
+            Some(_) => WaitOn::Resolve,
+            None if self.is_pushable => WaitOn::Pushable,
+            None => WaitOn::Lock,
+        };
+        Waiting { key: key.clone(), on: on(Box::new(self.txn.clone()), self.min_commit_ts) }
+    }
+}
+
+/// A reading transaction, and those that it has pushed.
+#[derive(Debug, Clone, Copy)]
+pub struct Reader<'a> {
+    /// No transaction has id 0.
+    pub id: TxnId,
+    /// They commit after the read, if at all (rules B4 and P19).
+    pub pushed: &'a [Bytes],
 }
 
 #[derive(Debug, Default)]
@@ -75,7 +97,7 @@ pub enum InTheWay {
     /// A write in flight that the reader may have to see, or without a timestamp yet.
     Flight(Waiting),
     /// A lock whose transaction may commit within the reader's window.
-    Lock(Bytes, TxnMeta, Timestamp),
+    Lock(Waiting),
     /// A commit that may have been before the reader (R2), though its lock still stands.
     Uncertain(Bytes, Timestamp),
 }
@@ -89,17 +111,28 @@ impl LockTable {
             min_commit_ts: lock.min_commit_ts,
             local_ts: lock.local_ts,
             committed: None,
+            is_pushable: lock.is_pushable,
         });
     }
 
-    /// A replicated lock is gone.
-    pub fn let_go(&mut self, key: &[u8]) {
-        if let Some(entry) = self.entries.get_mut(key) {
-            entry.held = None;
-            if entry.is_empty() {
-                self.entries.remove(key);
-            }
+    /// A replicated lock is gone. Returns whether it was pushable.
+    pub fn let_go(&mut self, key: &[u8]) -> bool {
+        let Some(entry) = self.entries.get_mut(key) else { return false };
+        let held = entry.held.take();
+        if entry.is_empty() {
+            self.entries.remove(key);
         }
+        held.is_some_and(|held| held.is_pushable)
+    }
+
+    /// Whether a write of the key is in flight.
+    pub fn has_flight(&self, key: &[u8]) -> bool {
+        self.entries.get(key).is_some_and(|entry| entry.flight.is_some())
+    }
+
+    /// Whether a flight or a lock deletes the key.
+    pub fn deletes(&self, key: &[u8]) -> bool {
+        self.entries.get(key).is_some_and(Entry::deletes)
     }
 
     /// The lock of a transaction is committed since `ts`, unless it is another copy of it.
@@ -126,12 +159,19 @@ impl LockTable {
     }
 
     /// What a checker meets in a span: a flight or a lock of another transaction. If the key only
-    /// has to be there, one that deletes it (K1).
-    pub fn in_checkers_way(&self, check: &pb::ReadCheck, checker: TxnId) -> Option<Waiting> {
+    /// has to be there, one that deletes it (K1). `ignored` has the checker, and then the
+    /// transactions that it has pushed.
+    pub fn in_checkers_way(&self, check: &pb::ReadCheck, ignored: &[TxnId]) -> Option<Waiting> {
+        let checker = ignored[0];
+        let is_pushed = |waiting: &Waiting| match &waiting.on {
+            WaitOn::Pushable(txn, _) => ignored.contains(&txn.id),
+            _ => false,
+        };
         self.span(&KeySpan::of_check(check))
             .filter(|(_, entry)| !check.present || entry.deletes())
             .filter(|(_, e)| e.flight.as_ref().is_none_or(|flight| flight.txn != checker))
-            .find_map(|(key, entry)| entry.in_writers_way(key, checker))
+            .filter_map(|(key, entry)| entry.in_writers_way(key, checker))
+            .find(|waiting| !is_pushed(waiting))
     }
 
     /// What stands in the way of a reader of one key. Locks it sees through are added to `through`.
@@ -139,7 +179,7 @@ impl LockTable {
         &self,
         key: &Bytes,
         window: &Window,
-        reader: TxnId,
+        reader: Reader<'_>,
         through: &mut Vec<DecidedLock>,
     ) -> Option<InTheWay> {
         let (key, entry) = self.entries.get_key_value(key)?;
@@ -151,7 +191,7 @@ impl LockTable {
         &self,
         span: &KeySpan,
         window: &Window,
-        reader: TxnId,
+        reader: Reader<'_>,
         through: &mut Vec<DecidedLock>,
     ) -> Option<InTheWay> {
         self.span(span)
@@ -163,7 +203,7 @@ impl LockTable {
         key: &Bytes,
         entry: &Entry,
         window: &Window,
-        reader: TxnId,
+        reader: Reader<'_>,
         through: &mut Vec<DecidedLock>,
     ) -> Option<InTheWay> {
         if let Some(flight) = &entry.flight
@@ -179,7 +219,8 @@ impl LockTable {
             }
         }
         let held = entry.held.as_ref().filter(|_| !Bug::LocksOverlooked.is_injected())?;
-        if held.txn.id == reader {
+        let is_holder = |id: &Bytes| TxnId::from_bytes(id) == Some(held.txn.id);
+        if held.txn.id == reader.id || held.is_pushable && reader.pushed.iter().any(is_holder) {
             return None;
         }
         let (local, key) = (held.local_ts, || key.clone());
@@ -193,13 +234,15 @@ impl LockTable {
             }
             Some(_) | None => window
                 .concerns(held.min_commit_ts, local)
-                .then(|| InTheWay::Lock(key(), held.txn.clone(), held.min_commit_ts)),
+                .then(|| InTheWay::Lock(held.waiting_at(&key()))),
         }
     }
 
-    /// The replicated locks, each with its transaction.
+    /// The replicated locks that are meant to end soon, each with its transaction.
     pub fn locks(&self) -> impl Iterator<Item = (&Bytes, &TxnMeta)> {
-        self.entries.iter().filter_map(|(key, entry)| Some((key, &entry.held.as_ref()?.txn)))
+        self.entries.iter().filter_map(|(key, entry)| {
+            Some((key, &entry.held.as_ref().filter(|held| !held.is_pushable)?.txn))
+        })
     }
 
     /// The keys of a span that have a flight or a lock.
@@ -312,13 +355,7 @@ impl Entry {
         if let Some(flight) = &self.flight {
             return Some(Waiting { key: key.clone(), on: WaitOn::InFlight(flight.txn) });
         }
-        let held = self.held.as_ref().filter(|held| held.txn.id != writer)?;
-        let (holder, min) = (Box::new(held.txn.clone()), held.min_commit_ts);
-        let on = match held.committed {
-            Some(_) => WaitOn::Resolve(holder, min),
-            None => WaitOn::Lock(holder, min),
-        };
-        Some(Waiting { key: key.clone(), on })
+        Some(self.held.as_ref().filter(|held| held.txn.id != writer)?.waiting_at(key))
     }
 }
 

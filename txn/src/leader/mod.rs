@@ -4,6 +4,7 @@
 //! * [`intent_table`]: writes in flight and replicated locks, by key (P1).
 //! * [`admission`]: prepare and one-range commit, from request to command (P1, P9, P13).
 //! * `part_locks`, `part_admission`: the same two for the parts of large transactions (B2).
+//! * `prepared`: the transactions that clients prepare (P17 to P19).
 //! * [`reading`]: reads and checks against the table (P1, P9, R2).
 //! * [`commit_hints`]: locks known to be committed before their verdict is replicated (P10).
 //! * [`liveness`]: which coordinators are considered dead (P11).
@@ -38,6 +39,7 @@ pub mod liveness;
 mod lock_modes;
 mod part_admission;
 mod part_locks;
+mod prepared;
 pub mod reading;
 pub mod recent;
 pub mod row_lock_requests;
@@ -61,8 +63,8 @@ use quorate_proto::{Timestamp, TxnId, pb};
 pub use reading::{ReadSet, ReadStart};
 use recent::RecentWriters;
 use row_locks::RowLocks;
+pub(crate) use waiting::unavailable;
 pub use waiting::{Ticket, WaitOn, Waiting};
-pub(crate) use waiting::{locked, unavailable};
 pub use window::Window;
 
 use crate::apply::{Mutation, StateView, ViewError};
@@ -90,6 +92,8 @@ pub struct LeaderState {
     max_read_ts: Timestamp,
     /// No event timestamped by an earlier leader's clock has a later local time.
     others_upto: Timestamp,
+    /// No prepared transaction whose lock was resolved in this term has committed later.
+    prepared_upto: Timestamp,
     table: LockTable,
     parts: PartLocks,
     /// Row locks. A transaction that relies on a lost one does not commit (P14, W7).
@@ -137,6 +141,7 @@ impl LeaderState {
             phase: Phase::Waiting,
             max_read_ts: Timestamp::ZERO,
             others_upto: Timestamp::MAX,
+            prepared_upto: Timestamp::ZERO,
             table: LockTable::default(),
             parts: PartLocks::default(),
             rows: RowLocks::default(),
@@ -187,7 +192,7 @@ impl LeaderState {
         ignored: &[TxnId],
         view: &dyn StateView,
     ) -> Result<Option<Waiting>, ViewError> {
-        let waiting = self.table.in_checkers_way(check, ignored[0]);
+        let waiting = self.table.in_checkers_way(check, ignored);
         if waiting.is_some() || self.parts.is_empty() {
             return Ok(waiting);
         }
@@ -347,12 +352,13 @@ impl LeaderState {
         mutations: &[Mutation],
         now: Duration,
     ) -> Vec<TxnId> {
+        let mut ends_prepared = false;
         for mutation in mutations {
             self.catalog.note(mutation);
             match mutation {
                 Mutation::PutLock { key, lock } => self.hold(key, lock),
                 Mutation::RemoveLock { key } => {
-                    self.table.let_go(key);
+                    ends_prepared |= self.table.let_go(key);
                     self.parts.let_go(key);
                 }
                 Mutation::PutRecord { id, record, .. } => {
@@ -369,6 +375,9 @@ impl LeaderState {
                 | Mutation::RaiseSafePoint(_)
                 | Mutation::RaiseTxnFloor(_) => {}
             }
+        }
+        if ends_prepared {
+            self.note_prepared_commit(mutations);
         }
         let Some(ticket) = ticket else { return Vec::new() };
         let owner = self.table.row_locks_end(ticket);
@@ -450,25 +459,30 @@ impl LeaderState {
     ) -> Result<pb::LookupResponse, pb::RangeError> {
         self.check_serves()?;
         let missing = || pb::TxnStatus { state: Some(pb::txn_status::State::Missing(true)) };
-        let decided = record.is_some_and(|r| r.verdict().is_some());
-        let expired = !decided && self.liveness.expired(txn.id, now);
+        let may_expire = record.is_none_or(|r| r.verdict().is_none() && !r.is_prepared());
+        let expired = may_expire && self.liveness.expired(txn.id, now);
         let status = if expired { Record::status } else { Record::status_alone };
         let status = Some(record.map_or_else(missing, status));
         let is_ingesting = self.liveness.is_ingesting(txn.id);
         Ok(pb::LookupResponse { status, expired, is_pushed: false, is_ingesting })
     }
 
-    /// Makes a live, open transaction commit after `read_ts` (B4), and notes that in the answer to
-    /// a look-up. `record` was read under the same lock as this is called with.
+    /// Makes a live, open transaction or a prepared one commit after `read_ts` (B4, P19), and notes
+    /// that in the answer to a look-up. `record` was read under the same lock as this is called
+    /// with.
     pub fn push(
         &mut self,
-        record: Option<&Record>,
+        (txn, record): (&TxnMeta, Option<&Record>),
         read_ts: Timestamp,
         answer: &mut pb::LookupResponse,
     ) {
         let is_undecided = |record: &Record| record.verdict().is_none();
         let is_open = if Bug::SealUnheeded.is_injected() { is_undecided } else { Record::is_open };
-        answer.is_pushed = !read_ts.is_zero() && !answer.expired && record.is_some_and(is_open);
+        let is_pushable = |record: &Record| match record.is_prepared() {
+            true => !self.table.has_flight(&txn.anchor) || Bug::FinishUnheeded.is_injected(),
+            false => is_open(record),
+        };
+        answer.is_pushed = !read_ts.is_zero() && !answer.expired && record.is_some_and(is_pushable);
         if answer.is_pushed {
             self.max_read_ts = self.max_read_ts.max(read_ts);
         }

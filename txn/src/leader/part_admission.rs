@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::admission::{Admission, Candidate, error, logged, wait_or_refuse};
+use super::prepared::stored_row_lock_of;
 use super::{LeaderState, Ticket, Waiting};
 use crate::apply::checks::{self, Standing};
 use crate::apply::{Floors, StateView, ViewError, invalid};
@@ -40,6 +41,8 @@ impl LeaderState {
             self.test_reservation(candidate, &span, floors, view)?.map(|()| (part, Timestamp::ZERO))
         } else if let Some(waiting) = self.other_writer(writes, &span, txn.id, view)? {
             return Ok(wait_or_refuse(candidate, waiting));
+        } else if let Some(waiting) = stored_row_lock_of(writes, txn.id, view)? {
+            Err(waiting.give_up())
         } else if let Some(busy) = self.row_in_the_way(candidate) {
             Err(busy)
         } else {
@@ -68,6 +71,7 @@ impl LeaderState {
             local_ts: ts.0,
             part: Some(part),
             tested_at: None,
+            is_pushable: false,
         });
         Ok(Admission::Propose { ticket, body })
     }

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::commit_hints::DecidedLock;
-use super::intent_table::InTheWay;
+use super::intent_table::{InTheWay, Reader};
 use super::part_locks::Met;
-use super::{LeaderState, Waiting, Window, locked, uncertain};
+use super::{LeaderState, Waiting, Window, uncertain};
 use crate::apply::{Floors, StateView, ViewError, checks, id_of};
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
@@ -70,7 +70,7 @@ impl LeaderState {
     }
 
     /// Begins a read in its [`LeaderState::window`]. The reader's locks are not in the way, nor are
-    /// the parts of the transactions that it has `pushed` (B4).
+    /// the parts and locks of the transactions that it has `pushed` (B4, P19).
     pub fn begin_read_past(
         &mut self,
         what: ReadSet<'_>,
@@ -88,8 +88,7 @@ impl LeaderState {
             Some(Met::Part(error)) => return ReadStart::Refuse(error),
             None => {}
         }
-        // No transaction has id 0.
-        let reader = reader.unwrap_or_default();
+        let reader = Reader { id: reader.unwrap_or_default(), pushed };
         let (mut through, table) = (Vec::new(), &self.table);
         let found = match what {
             ReadSet::Keys(keys) => {
@@ -100,7 +99,7 @@ impl LeaderState {
         match found {
             None => ReadStart::Clear(through),
             Some(InTheWay::Flight(waiting)) => ReadStart::Wait(waiting),
-            Some(InTheWay::Lock(key, txn, min)) => ReadStart::Refuse(locked(&key, &txn, min)),
+            Some(InTheWay::Lock(waiting)) => ReadStart::Refuse(waiting.give_up()),
             Some(InTheWay::Uncertain(key, event)) => {
                 let writer = self.writer_of(&key, event).cloned();
                 ReadStart::Refuse(uncertain(&key, event, writer))
@@ -162,10 +161,11 @@ impl LeaderState {
         if let Some(error) = checks::below_safe_point(std::iter::empty(), &request.checks, floors) {
             return Ok(ReadStart::Refuse(error));
         }
+        let upto = self.last_checked(request);
         for unproven in request.checks.split(|check| self.catalog.proves(check)) {
             let tested = match request.pushed.is_empty() {
                 true => checks::test_reads(checker, unproven, upto, view)?,
-                // The table has shown that all stored locks in the way are those of pushed parts.
+                // The table has shown that all stored locks in the way are pushed ones.
                 false => checks::test_events(unproven, upto, view)?,
             };
             if let Err(error) = tested {

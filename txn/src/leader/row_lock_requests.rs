@@ -12,8 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
+use super::prepared::stored_row_lock;
 use super::row_locks::{Asked, Mode};
-use super::{LeaderState, Waiting, busy};
+use super::{LeaderState, WaitOn, Waiting, busy};
 use crate::apply::{StateView, ViewError, invalid};
 use crate::injected_bugs::Bug;
 
@@ -81,7 +82,7 @@ impl LeaderState {
             };
             // The rows of a reserved span are not committed.
             let waits_first = waits_first || self.parts.is_reserved(key);
-            if waits_first && let Some(wait) = self.wait_for_writer(key, view)? {
+            if waits_first && let Some(wait) = self.wait_for_writer(key, request, view)? {
                 return Ok(wait);
             }
             let seen = (purpose != pb::LockPurpose::Rows).then(|| newest_event(key, request, view));
@@ -91,7 +92,7 @@ impl LeaderState {
             // waits for that.
             let is_busy = is_awaited
                 && request.wait() != pb::LockWait::Block
-                && self.in_writers_way(key, TxnId::default(), view)?.is_some();
+                && self.in_lockers_way(key, request, view)?.is_some();
             let blockers = is_awaited.then(|| match is_busy {
                 true => Some(Vec::new()),
                 false => self.ask_for(key, (id, who), request, now, woken),
@@ -165,17 +166,43 @@ impl LeaderState {
         Some(reported.filter_map(|id| self.rows.who(*id)).cloned().collect())
     }
 
-    /// What a request must do about a write of the key that is under way.
+    /// The write under way, or the stored row lock, that is in the way of a request. As in
+    /// PostgreSQL, a prepared update that keeps its row's key is not in the way of a child.
+    fn in_lockers_way(
+        &self,
+        key: &Bytes,
+        request: &pb::LockRequest,
+        view: &dyn StateView,
+    ) -> Result<Option<Waiting>, ViewError> {
+        let mode = Mode::from_pb(request.mode());
+        let is_harmless = |waiting: &Waiting| {
+            matches!(waiting.on, WaitOn::Pushable(..))
+                && mode == Mode::KeyShare
+                && !self.table.deletes(key)
+        };
+        match self.in_writers_way(key, TxnId::default(), view)? {
+            Some(waiting) if !is_harmless(&waiting) => Ok(Some(waiting)),
+            // A key that has a row cannot be added, whoever has locked it.
+            _ if !view.refusals_stand()
+                || request.purpose() == pb::LockPurpose::Adding
+                    && view.latest_start(key)?.is_some() =>
+            {
+                Ok(None)
+            }
+            _ => stored_row_lock(key, (TxnId::default(), mode), view),
+        }
+    }
+
+    /// What a request must do about that.
     fn wait_for_writer(
         &self,
         key: &Bytes,
+        request: &pb::LockRequest,
         view: &dyn StateView,
     ) -> Result<Option<Locking>, ViewError> {
-        Ok(self.in_writers_way(key, TxnId::default(), view)?.map(|waiting| {
-            match waiting.ends_by_itself() {
-                true => Locking::Wait(waiting),
-                false => Locking::Refuse(waiting.give_up()),
-            }
+        Ok(self.in_lockers_way(key, request, view)?.map(|waiting| match waiting.ends_by_itself() {
+            true => Locking::Wait(waiting),
+            false => Locking::Refuse(waiting.give_up()),
         }))
     }
 
@@ -205,7 +232,7 @@ impl LeaderState {
         let mut done = std::mem::take(&mut progress.found);
         let unseen = request.keys.iter().filter(|_| request.purpose() == pb::LockPurpose::Rows);
         for key in unseen.filter(|key| !progress.skipped.contains(*key)) {
-            if let Some(wait) = self.wait_for_writer(key, view)? {
+            if let Some(wait) = self.wait_for_writer(key, request, view)? {
                 return Ok(wait);
             }
             self.note_change(request, key, newest_event(key, request, view)?.1, &mut done);

@@ -61,6 +61,7 @@ impl LeaderRunner {
         let (view, floors) = (&self.view, &self.view.floors);
         let admission = if name == "prepare" {
             let request = pb::PrepareRequest {
+                is_pushable: false,
                 is_part: false,
                 reserved_bytes: 0,
                 txn,
@@ -188,6 +189,7 @@ impl LeaderRunner {
         Ok(match name {
             "check" => {
                 let request = pb::CheckRequest {
+                    purpose: pb::CheckPurpose::Commit.into(),
                     pushed: Vec::new(),
                     txn_id: self.txn(args)?.id.to_bytes(),
                     upto: args.ts("upto")?.0,

@@ -29,6 +29,9 @@ pub enum WaitOn {
     Part(Box<TxnMeta>, Timestamp),
     /// Like `Part`, for a reservation (I6). No request waits for it at the leader.
     Reservation(Box<TxnMeta>, Timestamp),
+    /// A lock or a stored row lock of a transaction that its client prepares (P19). No request
+    /// waits for it at the leader.
+    Pushable(Box<TxnMeta>, Timestamp),
     /// A replicated lock of a transaction that is known to be committed (P10); its resolve is on
     /// its way.
     Resolve(Box<TxnMeta>, Timestamp),
@@ -54,6 +57,13 @@ impl Waiting {
             WaitOn::Reservation(txn, min_commit_ts) => {
                 part_locked(&self.key, txn, *min_commit_ts, true)
             }
+            WaitOn::Pushable(txn, min_commit_ts) => {
+                let mut error = locked(&self.key, txn, *min_commit_ts);
+                if let Some(Kind::Locked(lock)) = &mut error.kind {
+                    lock.is_pushable = true;
+                }
+                error
+            }
             WaitOn::InFlight(id) => unavailable(format!("a write of {id} is being replicated")),
         }
     }
@@ -61,7 +71,7 @@ impl Waiting {
     /// Whether the wait ends regardless of any waiter. Even a request that may not wait for other
     /// transactions waits for this.
     pub fn ends_by_itself(&self) -> bool {
-        !matches!(self.on, WaitOn::Lock(..) | WaitOn::Part(..) | WaitOn::Reservation(..))
+        matches!(self.on, WaitOn::InFlight(_) | WaitOn::Resolve(..))
     }
 }
 
@@ -70,7 +80,9 @@ impl fmt::Display for Waiting {
         let key = crate::keys::Pretty(&self.key);
         match &self.on {
             WaitOn::InFlight(id) => write!(f, "wait at {key} for {id} in flight"),
-            WaitOn::Lock(txn, min) => write!(f, "wait at {key} for lock of {} min={min}", txn.id),
+            WaitOn::Lock(txn, min) | WaitOn::Pushable(txn, min) => {
+                write!(f, "wait at {key} for lock of {} min={min}", txn.id)
+            }
             WaitOn::Part(txn, min) | WaitOn::Reservation(txn, min) => {
                 write!(f, "wait at {key} for part of {} min={min}", txn.id)
             }
@@ -99,8 +111,14 @@ fn part_locked(
     is_reservation: bool,
 ) -> pb::RangeError {
     let (key, txn) = (first_key.clone(), Some(txn.to_pb()));
-    let locked =
-        pb::Locked { key, txn, min_commit_ts: min_commit_ts.0, is_part: true, is_reservation };
+    let locked = pb::Locked {
+        key,
+        txn,
+        min_commit_ts: min_commit_ts.0,
+        is_part: true,
+        is_reservation,
+        is_pushable: false,
+    };
     let message =
         format!("a large transaction writes from key {} on", crate::keys::Pretty(first_key));
     pb::RangeError::new(Kind::Locked(locked), message)

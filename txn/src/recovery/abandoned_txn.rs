@@ -54,6 +54,12 @@ impl AbandonedTxn {
             RecordState::Committed { ts, keys, one_range: false } => {
                 Some(Self::Unresolved { txn, ts: *ts, keys: keys.clone() })
             }
+            RecordState::RowLock { anchor: of_owner, .. } => {
+                let txn = TxnMeta { anchor: of_owner.clone(), ..txn };
+                Some(Self::Undecided { txn, met: anchor.clone() })
+            }
+            // Only its client decides it (P18).
+            RecordState::Prepared { .. } => None,
             // These go when the floor passes them (P6).
             RecordState::Committed { one_range: true, .. }
             | RecordState::Aborted

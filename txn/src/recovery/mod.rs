@@ -12,6 +12,7 @@
 //! # Invariants
 //! * *Nothing is closed before the leader of the anchor has called the transaction expired* (P11).
 //!   The holder of a reservation is aborted without that: its record is always preparing (I6).
+//! * *A prepared transaction is reported as undecided, and never waited for* (P18).
 //! * *A staging transaction is committed only if every key it lists holds its lock* (P2, P3).
 //! * *Only a verdict read from the anchor is reported or used to resolve locks* (P4).
 //! * *The record is dropped only after every key it lists was confirmed resolved* (P4).
@@ -189,6 +190,7 @@ impl Recovery {
                 Some(closed) => self.closed(now, call, closed, out),
                 None => out.extend(self.calls.pause(call, now)),
             },
+            (Work::Verdict(_), Answer::Verdict(m)) if m.is_prepared => self.give_up(out),
             (Work::Verdict(_), Answer::Verdict(m)) if m.verdict.is_some() => {
                 let verdict = m.verdict.as_ref().map_or(Verdict::Aborted, Verdict::from_pb);
                 self.decided(verdict, out);
@@ -224,6 +226,7 @@ impl Recovery {
         match status {
             None => out.extend(self.calls.pause(call, now)),
             Some(State::Verdict(verdict)) => self.decided(Verdict::from_pb(&verdict), out),
+            Some(State::Prepared(_)) => self.give_up(out),
             Some(State::Preparing(_)) if !expired && self.yields && self.patience_ends <= now => {
                 self.decide(Verdict::Aborted, out);
             }

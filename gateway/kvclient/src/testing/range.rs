@@ -55,6 +55,16 @@ impl Range {
             })),
             B::Ingest(ingest) => self.ingest(ingest, clock),
             B::Seal(seal) => self.seal(seal, clock),
+            B::StoreRowLocks(locks) => self.apply(&C::StoreRowLocks(locks.clone())),
+            B::Promise(promise) => self.apply(&C::Promise(promise.clone())),
+            B::Finish(finish) => {
+                let admission = self.leader.admit_finish(finish, &self.view, &mut || clock.now());
+                self.admitted(admission.map_err(|e| invalid(&e.to_string()))?)
+            }
+            B::ListPrepared(list) => {
+                let list = self.leader.list_prepared(list, &self.view);
+                list.map_err(|e| invalid(&e.to_string()))?.map(Body::ListPrepared)
+            }
             B::Close(c) => self.apply(&C::Close(pb::CloseCommand {
                 txn: c.txn.clone(),
                 key: c.key.clone(),
@@ -230,7 +240,7 @@ impl Range {
         let record =
             self.view.record(&meta.anchor, meta.id).map_err(|e| invalid(&e.to_string()))?;
         let mut answer = self.leader.lookup(&meta, record.as_ref(), clock.monotonic())?;
-        self.leader.push(record.as_ref(), Timestamp(lookup.push_to), &mut answer);
+        self.leader.push((&meta, record.as_ref()), Timestamp(lookup.push_to), &mut answer);
         Ok(Body::Lookup(answer))
     }
 

@@ -179,6 +179,7 @@ async fn prepare_by_hand(kv: &Arc<KvClient>, id: u128, keys: &[&'static str]) ->
         let at_anchor = *key == all[0];
         let body = Body::Prepare(pb::PrepareRequest {
             is_part: false,
+            is_pushable: false,
             reserved_bytes: 0,
             txn: Some(meta.clone()),
             writes: vec![write],

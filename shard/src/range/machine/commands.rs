@@ -8,7 +8,6 @@ use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{OLDEST_FORMAT, Timestamp, pb};
 use quorate_txn::apply::{self, Applied, ApplyError, Mutation, tested};
 use quorate_txn::injected_bugs::{Bug, is_audited};
-use quorate_txn::state::RecordState;
 
 use super::Machine;
 use super::trust::Trust;
@@ -175,6 +174,9 @@ impl Machine {
             Command::Prepare(_)
             | Command::Commit(_)
             | Command::Seal(_)
+            | Command::StoreRowLocks(_)
+            | Command::Promise(_)
+            | Command::Finish(_)
             | Command::Verdict(_)
             | Command::Close(_)
             | Command::Resolve(_)
@@ -251,7 +253,7 @@ impl Machine {
 
     fn note_refusal(&mut self, mutation: &Mutation) {
         match mutation {
-            Mutation::PutRecord { key, id, record } if record.state == RecordState::Refused => {
+            Mutation::PutRecord { key, id, record } if record.concerns_writers() => {
                 self.refusals.insert((key.clone(), *id));
             }
             Mutation::PutRecord { key, id, .. } | Mutation::RemoveRecord { key, id }

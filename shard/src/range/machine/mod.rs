@@ -8,7 +8,7 @@
 //! * A command changes nothing unless its term is the entry's and its version the range's (L4).
 //! * `touched` holds every user key that the first `listed` entries of the unwritten batch may have
 //!   changed. An entry that looks up a key of the batch is applied only after that was written.
-//! * `refusals` holds every refusal that stands in the range, the unwritten ones included (P5).
+//! * `refusals` holds every refusal and stored row lock of the range, also the unwritten ones (P5).
 
 mod commands;
 mod ingesting;

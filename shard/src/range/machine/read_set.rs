@@ -26,11 +26,14 @@ pub(super) fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> b
                 && c.checks.iter().all(clean_span)
         }
         Command::Seal(c) => anchor(&c.txn),
+        Command::Promise(c) => anchor(&c.txn),
+        Command::Finish(c) => anchor(&c.txn),
         Command::Verdict(c) => anchor(&c.txn) && c.resolve.iter().all(clean),
         Command::Close(c) => anchor(&c.txn) && clean(&c.key),
         Command::Resolve(c) => !c.ingests && c.keys.iter().all(clean),
         Command::DropRecord(c) => clean(&c.anchor),
         Command::Split(_)
+        | Command::StoreRowLocks(_)
         | Command::LeaseHandover(_)
         | Command::BeginMerge(_)
         | Command::EndMerge(_)

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use quorate_proto::TxnId;
-use quorate_txn::state::{Lock, Record, RecordState, decode_record_key};
+use quorate_txn::state::{Lock, Record, decode_record_key};
 
 use crate::engine::{Cf, EngineSnapshot, KeySpan};
 
@@ -18,7 +18,7 @@ pub(super) fn read_refusals(
     iter.seek_first();
     while let Some((key, value)) = iter.item() {
         let record = Record::decode(value).map_err(|e| e.to_string())?;
-        if record.state == RecordState::Refused {
+        if record.concerns_writers() {
             found.insert(decode_record_key(key).map_err(|e| e.to_string())?);
         }
         iter.next();

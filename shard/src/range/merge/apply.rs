@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use quorate_proto::{RangeId, Timestamp, TxnId, pb};
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::state::{Lock, Record, RecordState, decode_record_key};
+use quorate_txn::state::{Lock, Record, decode_record_key};
 
 use crate::engine::{Batch, Cf, KeySpan};
 use crate::range::errors;
@@ -164,7 +164,7 @@ fn note(
 ) -> Result<(), quorate_txn::state::DecodeError> {
     match family {
         Cf::Locks => taken.locks.push((row.key.clone(), Lock::decode(&row.value)?)),
-        Cf::Txns if Record::decode(&row.value)?.state == RecordState::Refused => {
+        Cf::Txns if Record::decode(&row.value)?.concerns_writers() => {
             taken.refusals.push(decode_record_key(&row.key)?);
         }
         Cf::Latest | Cf::History | Cf::Txns | Cf::Local => {}

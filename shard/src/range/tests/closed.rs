@@ -127,6 +127,7 @@ async fn a_lock_in_the_way_of_a_closed_moment_is_named() {
     let mut bench = Bench::new(None).await;
     let start = bench.now();
     let request = pb::PrepareRequest {
+        is_pushable: false,
         is_part: false,
         reserved_bytes: 0,
         txn: Some(meta(1, "a", start)),

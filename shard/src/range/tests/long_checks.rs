@@ -42,7 +42,7 @@ async fn a_check_in_pieces_finds_a_change_of_any_row() {
     let mut bench = filled().await;
     let check = |bench: &Bench, read_at| {
         let (txn_id, checks) = (TxnId(99).to_bytes(), vec![check_upto("o", read_at)]);
-        Ask::Check(pb::CheckRequest { txn_id, upto: bench.now().0, checks, pushed: Vec::new() })
+        Ask::Check(pb::CheckRequest { txn_id, upto: bench.now().0, checks, ..Default::default() })
     };
     for (id, name) in (20..).zip(NAMES) {
         let read_at = bench.now();

@@ -150,6 +150,7 @@ impl Store {
     fn lock(&self, key: u8, value: Option<u8>) {
         let now = Timestamp(self.times.lock().0);
         let lock = Lock {
+            is_pushable: false,
             part: None,
             txn: TxnMeta { id: WRITER, anchor: "anchor".into(), commit_start: now },
             min_commit_ts: now,

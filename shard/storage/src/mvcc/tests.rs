@@ -113,6 +113,7 @@ fn local_of(ts: Timestamp) -> Timestamp {
 
 fn lock_of(txn: TxnId, min: u64, value: Option<Bytes>) -> Lock {
     Lock {
+        is_pushable: false,
         part: None,
         txn: TxnMeta { id: txn, anchor: "anchor".into(), commit_start: Timestamp(1) },
         min_commit_ts: Timestamp(min),

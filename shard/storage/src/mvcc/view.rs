@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use quorate_proto::{Feature, Timestamp, TxnId};
 use quorate_txn::apply::{Event, Mutation, StateView, ViewError};
 use quorate_txn::keys;
+use quorate_txn::leader::row_locks::Mode;
 use quorate_txn::state::{
-    Interval, Lock, Record, Version, decode_record_key, history_key, record_key,
+    Interval, Lock, Record, TxnMeta, Version, decode_record_key, history_key, record_key,
 };
 
 use super::read::{first_interval_after, interval_at, last_interval};
@@ -131,7 +132,7 @@ impl<'a> EngineView<'a> {
         Ok(None)
     }
 
-    /// Sets, from the mirror in memory, whether the range has any refusal (rule P5).
+    /// Sets, from the mirror in memory, whether the range has any refusal or stored row lock.
     #[must_use]
     pub fn with_refusals(mut self, stand: bool) -> Self {
         self.refusals_stand = stand;
@@ -346,6 +347,20 @@ impl StateView for EngineView<'_> {
         self.decoded(Cf::Txns, &record_key(key, id), |bytes| {
             Record::decode(bytes).map_err(damaged("txns"))
         })
+    }
+
+    fn row_locks(&self, key: &[u8]) -> Result<Vec<(TxnMeta, Mode)>, ViewError> {
+        let mut found = Vec::new();
+        let end = Cf::Txns.bound(&keys::next_key(key));
+        let mut iter = self.snapshot.iter(Cf::Txns, &record_key(key, TxnId(0)), &end);
+        iter.seek_first();
+        while let Some((stored, bytes)) = iter.item() {
+            let (_, id) = decode_record_key(stored).map_err(damaged("txns"))?;
+            found.extend(Record::decode(bytes).map_err(damaged("txns"))?.row_lock(id));
+            iter.next();
+        }
+        iter.status().map_err(engine_failed)?;
+        Ok(found)
     }
 
     fn first_event_after(

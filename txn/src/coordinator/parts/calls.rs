@@ -146,6 +146,7 @@ impl PartsCoordinator {
                     upto: upto.0,
                     checks: checks.clone(),
                     pushed: Vec::new(),
+                    purpose: pb::CheckPurpose::Commit.into(),
                 };
                 self.actions.push(Action::Send { call, key, body: Request::Check(request) });
             }
@@ -187,6 +188,7 @@ impl PartsCoordinator {
             who: self.plan.who.clone(),
             is_part: true,
             reserved_bytes: reserved_bytes as u64,
+            is_pushable: false,
         };
         self.actions.push(Action::Send { call, key, body: Request::Prepare(request) });
     }
