@@ -82,6 +82,11 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "A backup has failed."}
+      - alert: QuoratePreparedTransactionForgotten
+        expr: max(quorate_prepared_oldest_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "A transaction has been prepared for five minutes, and keeps its locks. See pg_prepared_xacts."}
       - alert: QuorateSlotBehind
         expr: max by (slot) (quorate_slot_lag_seconds) > 1800
         for: 5m

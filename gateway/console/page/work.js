@@ -84,12 +84,18 @@ const place = ({ pid, depth, blocked_by }) =>
 
 export const sessions = {
   title: "Sessions",
-  reports: () => ({ sessions: {} }),
-  draw: ({ sessions }) => [
+  reports: () => ({ sessions: {}, prepared: {} }),
+  draw: ({ sessions, prepared }) => [
     panel("Who blocks whom", sessions, (rows) =>
       table(chains(rows), [["Session", place, "time"], ...SESSION_COLUMNS], "No session waits for a lock.")),
     panel("Sessions of all nodes", sessions, (rows) =>
       table(rows, [["Session", (it) => it.pid], ...SESSION_COLUMNS], "No client is connected.")),
+    panel("Prepared transactions", prepared, (rows) => table(rows, [
+      ["Name", (it) => clipped(it.name), "code wide"],
+      ["Owner", (it) => it.owner],
+      ["Database", (it) => it.database],
+      ["Age", (it) => millis(it.age_ms), "number"],
+    ], "No transaction waits for COMMIT PREPARED or ROLLBACK PREPARED.")),
   ],
 };
 

@@ -20,6 +20,7 @@ pub(crate) enum Statement {
         id: String,
     },
     Sessions,
+    Prepared,
     Jobs,
     Schedules,
     Slots,
@@ -109,6 +110,10 @@ const SESSIONS: &str = "SELECT pid, pid >> 18 AS node, usename AS \"user\", datn
             THEN array_to_string(pg_blocking_pids(pid), ' ') END AS blocked_by
     FROM pg_stat_activity ORDER BY xact_start, pid LIMIT 1000";
 
+const PREPARED: &str = "SELECT gid AS name, owner, database,
+        1000 * extract(epoch FROM clock_timestamp() - prepared) AS age_ms
+    FROM pg_prepared_xacts ORDER BY prepared LIMIT 1000";
+
 /// Positions are timestamps, in which a second is 2^32.
 const SLOTS: &str = "SELECT slot_name AS slot, database, plugin, application_name AS consumer,
         CASE WHEN wal_status = 'lost' THEN 'lost' WHEN active THEN 'running' ELSE 'waiting' END
@@ -133,6 +138,7 @@ impl Statement {
             Self::Sessions => String::from(SESSIONS),
             Self::Jobs => String::from("SHOW JOBS"),
             Self::Schedules => String::from("SHOW SCHEDULES"),
+            Self::Prepared => String::from(PREPARED),
             Self::Slots => String::from(SLOTS),
             Self::Backups { url } => format!("SHOW BACKUPS FROM {}", literal(url)),
             Self::Events => String::from("SHOW EVENTS"),

@@ -143,6 +143,11 @@ impl<M: Machine> Driver<M> {
         Self { kv, machine, pending, timers, todo, calls, ranges, rounds, times_off, began }
     }
 
+    /// Makes the requests fail if the node's clock was off more often than this (rule T3).
+    pub fn since(self, times_off: u64) -> Self {
+        Self { times_off: Some(times_off), ..self }
+    }
+
     pub fn machine(&self) -> &M {
         &self.machine
     }
@@ -383,6 +388,8 @@ fn replicates(body: &pb::range_request::Body) -> bool {
         Body::Prepare(_)
             | Body::Commit(_)
             | Body::Seal(_)
+            | Body::StoreRowLocks(_)
+            | Body::Promise(_)
             | Body::Verdict(_)
             | Body::Close(_)
             | Body::Resolve(_)
@@ -439,8 +446,7 @@ impl KvClient {
         }
         let machine =
             Coordinator::new(Plan { txn, writes, checks, lock_owner, who: who.map(Box::new) });
-        let mut driver = Driver::new(self.clone(), machine);
-        driver.times_off = Some(intent.times_off);
+        let driver = Driver::new(self.clone(), machine).since(intent.times_off);
         let mut begun = Begun { driver: Some(driver), hold };
         let driver = begun.driver.as_mut().expect("it was just begun");
         let outcome = match driver.run().await {
@@ -496,7 +502,7 @@ impl KvClient {
         wait
     }
 
-    fn aborted(&self, reason: &AbortReason) -> SqlError {
+    pub(super) fn aborted(&self, reason: &AbortReason) -> SqlError {
         match reason {
             AbortReason::Error(error) if matches!(error.kind, Some(Kind::ClockSkew(_))) => {
                 match errors::check_own_clock(self.clock()) {
@@ -612,13 +618,17 @@ impl KvClient {
         }
     }
 
-    /// Waits until a lock that a read met is decided and gone.
+    /// Waits until a lock that a read met is decided and gone. A prepared transaction gets only one
+    /// look, because it may stay for long, and its record may go at any time.
     pub(super) async fn clear_lock(self: &Arc<Self>, lock: &pb::Locked) -> Result<(), SqlError> {
         let started = self.clock().monotonic();
         while Box::pin(self.verdict_of(lock, true)).await.is_none() {
             // With a bad clock no request is sent, so the caller would retry without a pause.
             errors::check_own_clock(self.clock())?;
             runtime::pause(DECIDING_POLL_INTERVAL).await;
+            if lock.is_pushable {
+                return Ok(());
+            }
             if self.clock().monotonic() - started > READ_TIMEOUT {
                 if lock.is_part {
                     // A large commit has no deadline. The caller tries again, within its limits.

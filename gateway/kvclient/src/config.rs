@@ -37,6 +37,12 @@ pub const SLOW_FOLLOWER_TTL: Duration = Duration::from_secs(5);
 pub const DECIDING_GRACE: Duration = Duration::from_millis(200);
 /// The interval between those polls.
 pub const DECIDING_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The shortest pause between two looks at a prepared transaction that is in the way.
+pub const PREPARED_POLL_MIN: Duration = Duration::from_millis(2);
+/// The longest such pause.
+pub const PREPARED_POLL_MAX: Duration = Duration::from_millis(250);
+/// How long the client that decides a prepared transaction waits for its locks to be resolved.
+pub const PREPARED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long finished transaction records are collected, to be deleted in one batch.
 pub const RECORD_GC_DELAY: Duration = Duration::from_millis(500);
 

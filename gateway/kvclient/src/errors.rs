@@ -204,13 +204,28 @@ pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -
     };
     let waited = waited.map_or(String::new(), |waited| format!(" after {} ms", waited.as_millis()));
     let blockers = match busy.blockers.is_empty() {
-        true => String::from("a transaction that commits"),
+        true => String::from("a transaction that commits or is prepared"),
         false => people(&busy.blockers),
     };
     let detail = format!("{} is held or queued for{waited} by {blockers}.", kv.name(&busy.key));
     let error = SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message).with_detail(detail);
     match names {
         Some(names) => error.on_table(&names.table),
+        None => error,
+    }
+}
+
+/// Adds to an error that a prepared transaction holds something.
+pub(crate) fn with_prepared(error: SqlError, what: &str, name: &str) -> SqlError {
+    error
+        .with_detail(format!("{what} is held by the prepared transaction \"{name}\"."))
+        .with_hint("See pg_prepared_xacts. COMMIT PREPARED or ROLLBACK PREPARED ends it.")
+}
+
+/// The same for a lock on a key, if a prepared transaction has it.
+pub(crate) fn held_by_prepared(kv: &KvClient, error: SqlError, lock: &pb::Locked) -> SqlError {
+    match super::prepared::holder_of(lock) {
+        Some(name) => with_prepared(error, &kv.name(&lock.key), &name),
         None => error,
     }
 }
@@ -291,7 +306,7 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
             let change = Change { key: u.key.clone(), writer: u.writer.clone() };
             uncertain(kv, &change, &Stuck::TooOften)
         }
-        Some(Kind::Locked(l)) => conflict(kv, &l.key),
+        Some(Kind::Locked(l)) => held_by_prepared(kv, conflict(kv, &l.key), l),
         Some(Kind::Busy(busy)) if busy.blockers.is_empty() => {
             lock_lost(format!("{} is no longer locked by this session.", kv.name(&busy.key)))
         }

@@ -10,6 +10,7 @@
 //! * [`intent`]: the input of its commit.
 //! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
 //! * [`large`]: the commit in parts of a large transaction, and how readers get past it.
+//! * [`prepared`]: the transactions that clients prepare.
 //! * [`locks`], [`deadlocks`]: row locks and deadlock detection; `releases`: releases in flight.
 //! * [`table_locks`]: the locks by which statements and schema changes wait for each other.
 //! * [`grants`]: a session's last lock, which its reads must not be older than.
@@ -57,6 +58,7 @@ pub mod observed;
 mod pages;
 mod past;
 pub mod polls;
+pub mod prepared;
 pub mod ranges;
 mod read_refresh;
 pub mod reads;

@@ -12,6 +12,7 @@
 
 mod attempt;
 mod confirm;
+mod failures;
 mod lending;
 
 use std::collections::btree_map::Entry;
@@ -27,7 +28,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_WAIT};
-use quorate_txn::keys::{advisory_lock, next_key, table_and_index};
+use quorate_txn::keys::{next_key, table_and_index};
 use quorate_types::error::SqlError;
 use tokio::sync::Notify;
 
@@ -36,7 +37,7 @@ use super::errors::{self, Change};
 use super::sender::{Failure, Outgoing};
 use super::statement_info::StatementInfo;
 use super::unlocking::Unlocked;
-use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT};
+use crate::config::LOCK_RELEASE_TIMEOUT;
 use crate::runtime;
 
 /// The most rows that a transaction locks one by one. Further locks are escalated (rule W3).
@@ -417,6 +418,11 @@ impl Locks {
         self.owner.state.lock().held.keys().cloned().collect()
     }
 
+    /// The locked keys with their modes.
+    pub(crate) fn modes(&self) -> Vec<(Bytes, pb::LockMode)> {
+        self.owner.state.lock().held.iter().map(|(key, held)| (key.clone(), mode(*held))).collect()
+    }
+
     /// Releases these locks.
     pub fn release_keys(&self, keys: &[Bytes]) {
         let mut state = self.owner.state.lock();
@@ -597,10 +603,16 @@ impl Locks {
                     }
                     Ok(_) => return Err(SqlError::internal("a lock was answered wrongly")),
                     Err(failure) => {
-                        found.has_queued |= matches!(
-                            &failure,
-                            Failure::Range(pb::RangeError { kind: Some(Kind::Busy(_)), .. })
-                        );
+                        found.has_queued |= match &failure {
+                            Failure::Range(error) => matches!(
+                                error.kind,
+                                Some(
+                                    Kind::Busy(_)
+                                        | Kind::Locked(pb::Locked { is_pushable: true, .. })
+                                )
+                            ),
+                            Failure::Lost { .. } => false,
+                        };
                         self.handle_failure(failure, wanted, &asking, &mut failing_since).await?;
                         left.extend(keys);
                     }
@@ -699,60 +711,6 @@ impl Locks {
         let key = locked.changed.iter().find(|key| !is_referenced || unneeded.contains(key));
         let change = key.cloned().map(|key| Change { key, writer });
         found.changed = found.changed.take().or(change);
-    }
-
-    /// Handles a failed lock request. Returns `Ok` if it should be retried.
-    async fn handle_failure(
-        &self,
-        failure: Failure,
-        wanted: &Wanted,
-        asking: &Asking<'_>,
-        failing_since: &mut Option<Duration>,
-    ) -> Result<(), SqlError> {
-        let now = self.kv.clock().monotonic();
-        let waited = now.saturating_sub(asking.since);
-        match failure {
-            Failure::Range(pb::RangeError { kind: Some(Kind::Busy(busy)), .. }) => {
-                if wanted.wait == LockWait::NoWait {
-                    return Err(errors::not_available(&self.kv, &busy, None));
-                }
-                if wanted.timeout.is_some_and(|limit| waited >= limit) {
-                    return Err(errors::not_available(&self.kv, &busy, Some(waited)));
-                }
-                *failing_since = None;
-                Ok(())
-            }
-            Failure::Range(pb::RangeError { kind: Some(Kind::Locked(locked)), .. }) => {
-                tokio::select! {
-                    cleared = self.kv.clear_lock(&locked) => cleared,
-                    cycle = self.owner.doomed() => Err(errors::deadlock(&self.kv, &cycle)),
-                    () = until(wanted.timeout, waited) => {
-                        let busy = pb::Busy { key: locked.key.clone(), blockers: Vec::new() };
-                        Err(errors::not_available(&self.kv, &busy, wanted.timeout))
-                    }
-                }
-            }
-            failure if failure.curable() => {
-                let since = *failing_since.get_or_insert(now);
-                // A new leader waits for the holders of advisory locks (rule W9).
-                let key = self.owner.state.lock().asked.first().cloned().unwrap_or_default();
-                if advisory_lock(&key).is_some() && wanted.timeout.is_some_and(|t| waited >= t) {
-                    let busy = pb::Busy { key, blockers: Vec::new() };
-                    return Err(errors::not_available(&self.kv, &busy, Some(waited)));
-                }
-                if let Some(silent) =
-                    self.kv.sender().health.missing_majority(now.saturating_sub(since))
-                {
-                    return Err(errors::no_majority(&silent, "locking rows"));
-                }
-                if now.saturating_sub(since) > READ_TIMEOUT {
-                    return Err(self.kv.read_error(failure));
-                }
-                runtime::pause(Duration::from_millis(10)).await;
-                Ok(())
-            }
-            failure => Err(self.kv.read_error(failure)),
-        }
     }
 }
 

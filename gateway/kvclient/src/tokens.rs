@@ -29,6 +29,9 @@ use crate::runtime;
 const TOKEN_BYTES_MAX: usize = 200;
 const COMMITTED: u8 = b'c';
 const CLOSED: u8 = b'a';
+/// The time in the row of a prepared transaction, which may commit after any time. A sweep
+/// replaces it by the present.
+const UNDATED: Timestamp = Timestamp::MAX;
 /// One in this many commits with a token sweeps old tokens.
 const SWEEP_ONE_IN: u128 = 64;
 /// The number of rows that one sweep reads.
@@ -163,8 +166,24 @@ impl Txn {
     /// # Errors
     /// As for any write.
     pub fn write_token(&self, token: &str) -> Result<(), SqlError> {
+        self.write_token_at(token, self.kv().clock().physical())
+    }
+
+    /// Adds the rows of a token and of the id, if any, to a transaction that is to be prepared.
+    ///
+    /// # Errors
+    /// As for any write.
+    pub fn write_undated_tokens(&self, token: Option<&str>) -> Result<(), SqlError> {
+        let of_id = self.assigned_id().map(token_of_id);
+        for token in token.into_iter().chain(of_id.as_deref()) {
+            self.kv().sweep_tokens_sometimes();
+            self.write_token_at(token, UNDATED)?;
+        }
+        Ok(())
+    }
+
+    fn write_token_at(&self, token: &str, at: Timestamp) -> Result<(), SqlError> {
         let key = key_of(token)?;
-        let at = self.kv().clock().physical();
         self.write(WriteOp { key, value: Some(value(COMMITTED, at)), must_be_absent: true })
     }
 }
@@ -239,12 +258,17 @@ impl KvClient {
         let request = ScanRequest::all(Span::new(start, all.end));
         let page = txn.scan(ScanRequest { rows_max: Some(SWEEP_ROWS), ..request }).await?;
         *self.tokens_swept.lock() = page.resume.map(|rest| rest.start);
-        let oldest = self.clock().physical().bound_before(kept);
-        let old = page.rows.into_iter().filter(|(_, v)| read(v).is_none_or(|(_, at)| at < oldest));
+        let now = self.clock().physical();
         let mut count = 0;
-        for (key, _) in old {
-            txn.write(WriteOp::delete(key))?;
-            count += 1;
+        for (key, row) in page.rows {
+            match read(&row) {
+                Some((_, UNDATED)) => txn.write(WriteOp::put(key, value(COMMITTED, now)))?,
+                Some((_, at)) if at >= now.bound_before(kept) => {}
+                Some(_) | None => {
+                    txn.write(WriteOp::delete(key))?;
+                    count += 1;
+                }
+            }
         }
         if let Some(intent) = txn.intent() {
             self.clone().commit(intent).await?;

@@ -563,8 +563,12 @@ impl Txn {
     /// The input of the commit; `None` if nothing was written. Rows that were only locked or read
     /// then need no check, because a read-only transaction serializes at its snapshot.
     pub fn intent(&self) -> Option<Intent> {
+        Some(self.intent_at(self.first_written()?))
+    }
+
+    /// The same with any anchor.
+    pub(crate) fn intent_at(&self, anchor: Bytes) -> Intent {
         let state = self.state.lock();
-        let anchor = state.buffer.anchor()?.clone();
         let mut checks = state.locked.checks();
         // A lock that the transaction has released again, for example at a savepoint, is not lost.
         for check in checks.iter_mut().filter(|check| check.held.is_some()) {
@@ -578,7 +582,7 @@ impl Txn {
         if state.has_ingested {
             checks.retain(|check| !self.checks_only_created(check));
         }
-        Some(Intent {
+        Intent {
             id: self.id,
             anchor,
             writes: state.buffer.to_writes(),
@@ -598,7 +602,7 @@ impl Txn {
             right: None,
             has_large_commits: false,
             receipt: state.receipt.clone(),
-        })
+        }
     }
 
     /// Makes the commit store a receipt (rule G4).

@@ -163,6 +163,11 @@ impl Advisory {
         !self.state.lock().counts.is_empty()
     }
 
+    /// Whether the session holds a lock for its transaction.
+    pub fn holds_any_in_txn(&self) -> bool {
+        self.state.lock().counts.values().any(|count| count.in_txn.is_some())
+    }
+
     /// Counts a lock that was just granted.
     fn count(&self, row: Bytes, add: impl FnOnce(&mut Count)) {
         let mut state = self.state.lock();

@@ -154,6 +154,11 @@ impl Cursors {
         self.0.get_mut().is_empty()
     }
 
+    /// Whether the transaction has declared a cursor `WITH HOLD`.
+    pub(super) fn has_new_held(&mut self) -> bool {
+        self.0.get_mut().values().any(|cursor| cursor.holds && !cursor.is_held)
+    }
+
     /// Closes cursors at the end of a transaction. `WITH HOLD` cursors survive a commit.
     pub(super) fn end(&mut self, committed: bool) {
         self.0.get_mut().retain(|_, cursor| {

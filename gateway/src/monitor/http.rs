@@ -13,6 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use futures::future::BoxFuture;
+use quorate_kvclient::runtime;
 use quorate_proto::NodeService;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::tls::incoming::{Guests, Incoming};
@@ -23,6 +24,7 @@ use tower::ServiceExt as _;
 
 use super::metrics::Scrape;
 use crate::Gateway;
+use crate::config::SESSION_LIST_TIMEOUT;
 
 #[derive(Clone)]
 struct Shared {
@@ -161,6 +163,10 @@ async fn metrics(State(shared): State<Shared>, with_earlier_names: bool) -> Stri
         && let Some(node_response::Body::Status(status)) = reply.node.and_then(|n| n.body)
     {
         scrape.add_node(&status);
+    }
+    let list = shared.gateway.cluster.prepared_transactions();
+    if let Some(Ok(prepared)) = runtime::within(SESSION_LIST_TIMEOUT, list).await {
+        scrape.add_prepared(&prepared, shared.gateway.kv().clock().physical());
     }
     scrape.into_text(with_earlier_names)
 }

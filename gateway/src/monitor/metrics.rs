@@ -208,6 +208,19 @@ impl Scrape {
         scrape
     }
 
+    /// Adds the cluster's prepared transactions.
+    pub(super) fn add_prepared(
+        &self,
+        all: &[quorate_kvclient::prepared::Prepared],
+        now: Timestamp,
+    ) {
+        let help = "Prepared transactions of the cluster that wait for their clients.";
+        self.gauge("prepared_transactions", help, all.len() as f64);
+        let oldest = all.iter().map(|prepared| prepared.age(now)).max().unwrap_or_default();
+        let help = "The age of the oldest prepared transaction; or 0.";
+        self.gauge("prepared_oldest_seconds", help, oldest.as_secs_f64());
+    }
+
     /// Adds the metrics of the storage layer, and the last measured offsets of other nodes' clocks.
     pub fn add_node(&self, status: &pb::StatusResponse) {
         for metric in &status.described {
@@ -299,6 +312,7 @@ mod tests {
         let offset =
             pb::ClockOffset { node_id: 3, measured, offset_us: -812_000, ..Default::default() };
         let scrape = Scrape::of(&gateway());
+        scrape.add_prepared(&[], Timestamp::ZERO);
         scrape.add_node(&pb::StatusResponse { clock_offsets: vec![offset], ..Default::default() });
         scrape
     }

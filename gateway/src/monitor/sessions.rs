@@ -8,15 +8,19 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
 use quorate_kvclient::advisory_keys::{FIRST_DATABASE, Subject, row_of, subject_of};
+use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::{KvClient, runtime};
+use quorate_planner::catalog::databases::MAIN;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
+use quorate_planner::error::SqlResult;
 use quorate_planner::kv::TableMode;
 use quorate_planner::row::table_spans::table_spans;
 use quorate_planner::rows::statistics::usage::Usage;
 use quorate_planner::session::activity::{
     ActivityAccess, ActivityRow, IndexProgress, StatementRow,
 };
-use quorate_planner::session::locks::{LockRow, Locked};
+use quorate_planner::session::locks::{Holder, LockRow, Locked};
+use quorate_planner::session::prepared::PreparedRow;
 use quorate_proto::NodeId;
 use quorate_proto::pb::sessions_request::Signal;
 use quorate_proto::pb::{self, LockMode, node_request, node_response};
@@ -295,8 +299,11 @@ impl ClusterSessions {
     async fn all_locks(&self) -> Vec<LockRow> {
         // A session must not see the locks that it has given up.
         self.kv.releases.done().await;
-        let (sessions, mut locks) =
-            futures::join!(self.ask(None, Signal::None), self.kv.list_locks());
+        let (sessions, mut locks, prepared) = futures::join!(
+            self.ask(None, Signal::None),
+            self.kv.list_locks(),
+            self.prepared_if_available()
+        );
         // A table lock is shown once, and as awaited until all gateways have granted it.
         locks.sort_by_key(|lock| lock.granted);
         let sessions: BTreeMap<_, _> = sessions.iter().map(|row| (row.lock_session, row)).collect();
@@ -319,14 +326,32 @@ impl ClusterSessions {
             let age = i64::try_from(lock.age_ms).unwrap_or_default().saturating_mul(1_000);
             let waits_since = (!lock.granted).then(|| now.saturating_sub(age));
             Some(LockRow {
-                pid: session.pid,
+                holder: Holder::Session(session.pid),
                 database: session.database.clone(),
                 on,
                 mode,
                 waits_since,
             })
         };
-        locks.iter().filter_map(row).collect()
+        let mut rows = Vec::from_iter(locks.iter().filter_map(row));
+        let databases = catalog.all_databases(MAIN);
+        for prepared in prepared {
+            let database = databases.iter().find(|(id, _)| *id == prepared.database);
+            rows.extend(prepared.tables.iter().map(|(table, mode)| LockRow {
+                holder: Holder::Prepared(prepared.xid()),
+                database: database.map_or("", |(_, name)| name).to_owned(),
+                on: Locked::Relation(*table),
+                mode: mode.name(),
+                waits_since: None,
+            }));
+        }
+        rows
+    }
+
+    /// The prepared transactions for a report, which does not wait for a range that is down.
+    pub(crate) async fn prepared_if_available(&self) -> Vec<Prepared> {
+        let list = runtime::within(SESSION_LIST_TIMEOUT, self.cluster.prepared_transactions());
+        list.await.and_then(Result::ok).unwrap_or_default()
     }
 
     async fn blockers(&self, pid: i32) -> Vec<i32> {
@@ -388,6 +413,19 @@ impl ActivityAccess for ClusterSessions {
 
     fn locks(&self) -> BoxFuture<'_, Vec<LockRow>> {
         Box::pin(self.all_locks())
+    }
+
+    fn prepared(&self) -> BoxFuture<'_, SqlResult<Vec<PreparedRow>>> {
+        let row = |prepared: Prepared| PreparedRow {
+            xid: prepared.xid(),
+            prepared: prepared.prepared_at.to_micros(),
+            owner: prepared.owner,
+            database: prepared.database,
+            name: prepared.name,
+        };
+        Box::pin(async move {
+            Ok(self.cluster.prepared_transactions().await?.into_iter().map(row).collect())
+        })
     }
 
     fn blockers_of(&self, pid: i32) -> BoxFuture<'_, Vec<i32>> {

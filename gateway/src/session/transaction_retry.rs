@@ -168,7 +168,10 @@ impl Session {
         }
         self.block = None;
         raised.iter().try_for_each(|notice| out.put(Answer::Notice(notice)))?;
-        if matches!(prepared.kind(), StatementKind::Commit(_)) {
+        if matches!(
+            prepared.kind(),
+            StatementKind::Commit(_) | StatementKind::PrepareTransaction(_)
+        ) {
             // The transaction is over, as after any COMMIT.
             self.executor.abandon_block();
         }

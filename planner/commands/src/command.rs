@@ -133,12 +133,14 @@ fn of_transaction(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Statement
             }
             StatementKind::Begin(modes(r)?)
         }
-        "commit" | "end" => {
-            refuse_prepared(r)?;
-            StatementKind::Commit(chain(r)?)
+        "commit" | "rollback" if r.take("prepared") => {
+            StatementKind::FinishPrepared { name: r.string()?, commits: first == "commit" }
         }
+        "prepare" if let Some(name) = transaction_name(r) => {
+            StatementKind::PrepareTransaction(name)
+        }
+        "commit" | "end" => StatementKind::Commit(chain(r)?),
         "rollback" | "abort" => {
-            refuse_prepared(r)?;
             let _ = r.take("work") || r.take("transaction");
             if r.take("to") {
                 r.take("savepoint");
@@ -196,9 +198,6 @@ fn explained_execute(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
 
 /// Parses what follows `PREPARE` and `EXECUTE`.
 fn named(r: &mut Reader<'_>, verb: &str) -> SqlResult<StatementKind> {
-    if verb == "prepare" && r.take("transaction") {
-        return Err(SqlError::unsupported("two-phase commit by the client"));
-    }
     let name = r.name()?;
     if verb == "execute" {
         let args = r.list()?;
@@ -220,11 +219,14 @@ fn deallocate(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     Ok(StatementKind::Deallocate(name))
 }
 
-fn refuse_prepared(r: &mut Reader<'_>) -> SqlResult<()> {
-    if r.take("prepared") {
-        return Err(SqlError::unsupported("two-phase commit by the client"));
+/// Reads `TRANSACTION 'name'`. Without a string, the word is the name of a statement.
+fn transaction_name(r: &mut Reader<'_>) -> Option<String> {
+    let start = r.at;
+    let name = r.take("transaction").then(|| r.string().ok()).flatten();
+    if name.is_none() {
+        r.at = start;
     }
-    Ok(())
+    name
 }
 
 fn chain(r: &mut Reader<'_>) -> SqlResult<bool> {

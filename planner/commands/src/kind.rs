@@ -39,6 +39,15 @@ pub enum StatementKind {
     Commit(bool),
     /// `ROLLBACK`, `ABORT`; `true`: `AND CHAIN`.
     Rollback(bool),
+    /// `PREPARE TRANSACTION`, with the transaction's name.
+    PrepareTransaction(String),
+    /// `COMMIT PREPARED`, `ROLLBACK PREPARED`
+    FinishPrepared {
+        /// The transaction's name.
+        name: String,
+        /// The statement is `COMMIT PREPARED`.
+        commits: bool,
+    },
     /// `SAVEPOINT`
     Savepoint(String),
     /// `ROLLBACK TO SAVEPOINT`

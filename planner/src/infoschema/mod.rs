@@ -198,10 +198,11 @@ const SOURCES: &[Source] = &[
 ];
 
 /// The tables whose rows the session supplies.
-const LIVE: [&str; 22] = [
+const LIVE: [&str; 23] = [
     "pg_cursors",
     "pg_locks",
     "pg_prepared_statements",
+    "pg_prepared_xacts",
     "pg_replication_slots",
     "pg_settings",
     "pg_shard_advice",

@@ -138,6 +138,9 @@ pub trait ActivityAccess: fmt::Debug + Send + Sync {
     /// The locks of all sessions.
     fn locks(&self) -> BoxFuture<'_, Vec<LockRow>>;
 
+    /// The prepared transactions of all databases.
+    fn prepared(&self) -> BoxFuture<'_, SqlResult<Vec<super::prepared::PreparedRow>>>;
+
     /// The sessions that a session waits for.
     fn blockers_of(&self, pid: i32) -> BoxFuture<'_, Vec<i32>>;
 

@@ -22,12 +22,21 @@ pub enum Locked {
     Advisory(AdvisoryKey),
 }
 
-/// A lock that a session holds or waits for.
+/// The owner of a lock.
+#[derive(Debug, Clone, Copy)]
+pub enum Holder {
+    /// The session with this process id.
+    Session(i32),
+    /// The prepared transaction with this `xid`.
+    Prepared(u32),
+}
+
+/// A lock that is held or waited for.
 #[derive(Debug, Clone)]
 pub struct LockRow {
-    /// The session.
-    pub pid: i32,
-    /// The session's database.
+    /// The owner.
+    pub holder: Holder,
+    /// The owner's database.
     pub database: String,
     /// What the lock is on.
     pub on: Locked,
@@ -59,8 +68,11 @@ pub(super) async fn all(session: &SessionValues, table: &SystemTable) -> Rows {
         ("classid", Locked::Advisory(key)) => oid(Some(numbers(key)[0])),
         ("objid", Locked::Advisory(key)) => oid(Some(numbers(key)[1])),
         ("objsubid", Locked::Advisory(key)) => oid(Some(numbers(key)[2])),
-        ("virtualtransaction", _) => format!("{}/0", row.pid).into(),
-        ("pid", _) => Datum::Int(row.pid.into()),
+        ("virtualtransaction", _) => match row.holder {
+            Holder::Session(pid) => format!("{pid}/0").into(),
+            Holder::Prepared(xid) => format!("-1/{xid}").into(),
+        },
+        ("pid", _) if let Holder::Session(pid) = row.holder => Datum::Int(pid.into()),
         ("mode", _) => text(row.mode),
         ("granted", _) => Datum::Bool(row.waits_since.is_none()),
         ("fastpath", _) => Datum::Bool(false),

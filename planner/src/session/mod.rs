@@ -22,6 +22,7 @@ pub mod locks;
 pub mod nested;
 pub mod node;
 pub mod notify;
+pub mod prepared;
 mod properties;
 mod relations;
 pub mod replication;
@@ -429,6 +430,7 @@ impl Session for SessionValues {
                     subscriptions::workers(session, table).await?
                 }
                 "pg_locks" => locks::all(session, table).await,
+                "pg_prepared_xacts" => prepared::all(session, table).await?,
                 "pg_stat_activity" => activity::sessions(session, table).await,
                 "pg_stat_progress_copy" => activity::copies(session, table),
                 "pg_stat_progress_create_index" => activity::index_builds(session, table),

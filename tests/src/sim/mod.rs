@@ -40,6 +40,7 @@ mod large_rows;
 pub mod lists;
 mod loads;
 pub mod machine;
+pub mod managers;
 pub mod migrations;
 mod missed_fences;
 pub mod moves;

@@ -14,8 +14,8 @@ use super::scenario::Fault::{
 use super::scenario::Stress::{Merges, Splits};
 use super::scenario::Workload::{
     Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, Feeds, Fills,
-    IndexLoads, Lists, Migrations, Moves, PastReads, Readers, References, Reports, Tenants,
-    Transfers,
+    IndexLoads, Lists, Managers, Migrations, Moves, PastReads, Readers, References, Reports,
+    Tenants, Transfers,
 };
 use super::scenario::{Scenario, Storage};
 use super::watch::COPIES;
@@ -212,6 +212,12 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             "K5",
             &[Bug::NeighborsUnchecked],
             Scenario::new(&[Bookings], &[]),
+        ),
+        plant(
+            "prepared-unawaited",
+            "P20",
+            &[Bug::PreparedTablesOverlooked],
+            Scenario::new(&[Managers], &[]),
         ),
         plant("keys-unclaimed", "W1", &[Bug::KeysUnclaimed], Scenario::healthy(&[Counters])),
         plant(
@@ -539,6 +545,10 @@ fn of_local_trouble() -> [Plant; 3] {
 /// No bug: it only names the scenario with all migrations.
 static MOVES: LazyLock<Plant> = LazyLock::new(|| plant("moves", "none", &[], Scenario::of_moves()));
 
+/// No bug: it only names the scenario of transaction managers.
+static MANAGERS: LazyLock<Plant> =
+    LazyLock::new(|| plant("managers", "none", &[], Scenario::of_managers()));
+
 /// A mechanism that is not a rule: its removal does no harm, and no seed finds anything.
 pub static HARMLESS: Plant = Plant {
     name: "row-locks-forgotten",
@@ -550,7 +560,7 @@ pub static HARMLESS: Plant = Plant {
 impl Plant {
     /// The plants that must be found, and those that must not.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        PLANTS.iter().chain([&HARMLESS, &*MOVES])
+        PLANTS.iter().chain([&HARMLESS, &*MOVES, &*MANAGERS])
     }
 
     /// The one of this name.

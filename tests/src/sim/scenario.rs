@@ -39,6 +39,8 @@ pub enum Workload {
     References,
     /// Rooms are booked under an exclusion constraint.
     Bookings,
+    /// Transaction managers prepare transfers, and decide them in other sessions.
+    Managers,
     /// Clients queue for counters. Only for a healthy cluster.
     Counters,
     /// An operator compares the replicas.
@@ -248,6 +250,12 @@ impl Scenario {
         use Workload::{Audits, Lists, Transfers};
         let clients = Self::new(&[Transfers, Audits, Lists], &[]);
         Self { machines: 6, round_trip_ms: Some(round_trip_ms), ..clients }
+    }
+
+    /// Transaction managers under all usual faults, while ranges split and merge.
+    pub fn of_managers() -> Self {
+        let stresses = vec![Stress::Splits, Stress::Merges];
+        Self { faults: MIXED_FAULTS.to_vec(), stresses, ..Self::new(&[Workload::Managers], &[]) }
     }
 
     /// All migrations, while machines pause, crash and are cut off, and old versions are collected.

@@ -131,6 +131,7 @@ impl Load {
             Workload::Tenants => tenants::start(first, bank, rng).await?,
             Workload::References => references::start(first, bank, rng).await?,
             Workload::Bookings => bookings::start(first, bank, rng).await?,
+            Workload::Managers => super::managers::start(first, bank, rng).await?,
             Workload::Counters => counters::start(&up, bank, rng)
                 .await
                 .map_err(|why| format!("no counters: {why}"))?,

@@ -56,6 +56,7 @@ mod package;
 mod past;
 mod pipelines;
 mod placement;
+mod prepared;
 mod quoting;
 mod readers;
 mod recovery;

@@ -13,7 +13,7 @@ pub const RULES_PATH: &str = "docs/protocol.md";
 const RULES: [(char, usize, usize); 19] = [
     ('T', 1, 4),
     ('L', 1, 9),
-    ('P', 1, 16),
+    ('P', 1, 20),
     ('W', 1, 10),
     ('D', 1, 9),
     ('Q', 1, 1),

@@ -66,7 +66,7 @@ impl Parents {
     }
 
     /// The checks for the first keys of a span: up to `most`, and all of one index.
-    pub(super) fn checks_in(&self, span: &KeySpan, most: usize) -> SqlResult<Vec<pb::ReadCheck>> {
+    pub(crate) fn checks_in(&self, span: &KeySpan, most: usize) -> SqlResult<Vec<pb::ReadCheck>> {
         let recent = self.recent.range::<[u8], _>((Included(&span.start[..]), Unbounded));
         let recent = recent.take_while(|(key, _)| span.contains(key)).take(most);
         let mut found = BTreeMap::from_iter(recent.map(|(key, check)| (key.clone(), check.1)));

@@ -1,5 +1,6 @@
 //! A reader does not wait while a large transaction prepares its parts. It *pushes* the transaction
-//! to commit later, and reads the older versions (rule B4).
+//! to commit later, and reads the older versions (rule B4). The same holds for a transaction that
+//! its client has prepared (rule P19).
 
 use bytes::Bytes;
 use quorate_proto::Timestamp;
@@ -19,7 +20,7 @@ impl Txn {
 
     /// Gets a lock out of the way of a read at a timestamp, by a push or by waiting for its end.
     pub(crate) async fn get_past(&self, lock: &pb::Locked, read_ts: Timestamp) -> SqlResult<()> {
-        let Some(txn) = lock.txn.as_ref().filter(|_| lock.is_part) else {
+        let Some(txn) = lock.txn.as_ref().filter(|_| lock.is_part || lock.is_pushable) else {
             return self.kv.clear_lock(lock).await;
         };
         let push = pb::LookupRequest { txn: Some(txn.clone()), wait_ms: 0, push_to: read_ts.0 };

@@ -25,6 +25,7 @@ use crate::config::{
 use crate::deadlocks::can_yield;
 use crate::intent::Intent;
 use crate::locks::{Locks, until};
+use crate::prepared::Prepared;
 use crate::statement_info::StatementInfo;
 use crate::{KvClient, errors, runtime};
 
@@ -53,6 +54,8 @@ pub struct TableLocks {
     interrupt: Option<Arc<dyn Interrupt>>,
     /// Stands for the session in deadlock detection.
     waiter: Locks,
+    /// The table that the session waits for, and the prepared transaction that has it.
+    held_up: Mutex<Option<(ObjectId, String)>>,
 }
 
 impl fmt::Debug for TableLocks {
@@ -76,7 +79,7 @@ impl TableLocks {
     ) -> Arc<Self> {
         let (state, releases) = (Mutex::default(), Arc::default());
         let owner = Arc::new(Owner { kv: kv.clone(), session, state, releases });
-        Arc::new(Self { owner, interrupt, waiter: Locks::new(kv) })
+        Arc::new(Self { owner, interrupt, waiter: Locks::new(kv), held_up: Mutex::default() })
     }
 
     /// The id by which the owners of locks name the session.
@@ -192,6 +195,7 @@ impl TableLocks {
             }
         };
         let mut wait = std::pin::pin!(wait);
+        *self.held_up.lock() = None;
         let error = tokio::select! {
             biased;
             done = &mut wait => return Ok(done),
@@ -201,6 +205,9 @@ impl TableLocks {
                 SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
             }
         };
+        if self.held_up.lock().is_some() {
+            return Err(self.with_prepared(error));
+        }
         let names = self.owner.state.lock().pending.first().map(|(tag, _)| row_of_table(*tag));
         Err(match names {
             Some(key) => {
@@ -236,7 +243,7 @@ impl TableLocks {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(Obstacle::Failed(error))) => return Err(error),
                 Ok(Err(Obstacle::Busy(tag))) if !round.is_at_once => {
-                    return Err(self.not_available(tag));
+                    return Err(self.with_prepared(self.not_available(tag)));
                 }
                 Ok(Err(Obstacle::Busy(_) | Obstacle::Unexpected)) => {
                     // A grant that is still being withdrawn could close a false cycle of waits.
@@ -299,7 +306,9 @@ impl TableLocks {
         let (kv, leases) = (&self.owner.kv, &self.owner.kv.table_locks.leases);
         loop {
             let inquiries = leases.inquiries();
+            *self.held_up.lock() = None;
             round.run().await?;
+            self.outwait_prepared(round).await?;
             let mut state = self.owner.state.lock();
             if round.is_guarded && leases.inquiries() != inquiries {
                 continue;
@@ -313,6 +322,48 @@ impl TableLocks {
             }
             return Ok(());
         }
+    }
+
+    /// Waits for the prepared transactions that conflict with a round's locks. A transaction keeps
+    /// its locks at its gateway until it is listed, so the list is read after the grants.
+    async fn outwait_prepared(&self, round: &Round<'_>) -> Result<(), Obstacle> {
+        let wanted = round.requests.iter().map(|request| (request.tag, request.mode));
+        let wanted = Vec::from_iter(wanted.filter(excludes_writers));
+        let host = self.owner.kv.table_locks.host().filter(|_| !wanted.is_empty());
+        let Some(host) = host.filter(|_| !Bug::PreparedTablesOverlooked.is_injected()) else {
+            return Ok(());
+        };
+        for prepared in host.prepared().await? {
+            let Some((table, _)) = wanted.iter().find(|lock| prepared.excludes(**lock)) else {
+                continue;
+            };
+            if round.wait == TableLockWait::Try {
+                *self.held_up.lock() = Some((*table, prepared.name));
+                return Err(Obstacle::Busy(*table));
+            }
+            self.wait_for_prepared(*table, &prepared).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for a prepared transaction that has a table. The error of [`Self::limited`] names both.
+    ///
+    /// # Errors
+    /// As for any read.
+    pub async fn wait_for_prepared(
+        &self,
+        table: ObjectId,
+        prepared: &Prepared,
+    ) -> Result<(), SqlError> {
+        *self.held_up.lock() = Some((table, prepared.name.clone()));
+        self.owner.kv.wait_for_prepared(prepared).await?;
+        *self.held_up.lock() = None;
+        Ok(())
+    }
+
+    fn with_prepared(&self, error: SqlError) -> SqlError {
+        let Some((table, name)) = self.held_up.lock().take() else { return error };
+        errors::with_prepared(error, &self.owner.kv.name(&row_of_table(table)), &name)
     }
 
     /// A reading of the clock since which no other transaction has written a table.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::{Feature, NEWEST_FORMAT, NodeId, pb};
@@ -87,6 +88,17 @@ impl Cluster {
             runtime::pause(FORMAT_POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// The prepared transactions. A cluster without their format has none, and cannot list them.
+    ///
+    /// # Errors
+    /// As for any read.
+    pub async fn prepared_transactions(&self) -> Result<Vec<Prepared>, SqlError> {
+        match self.has(Feature::PreparedTransactions).await? {
+            true => self.kv.list_prepared().await,
+            false => Ok(Vec::new()),
+        }
     }
 
     /// Whether every node answers that it takes the format of a feature.

@@ -28,6 +28,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::table_locks::{Grantors, LockHost, MissedFence, TableLock};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::ObjectId;
@@ -304,6 +305,10 @@ impl LockHost for Barrier {
 
     async fn refresh_catalog(&self) -> Result<(), SqlError> {
         self.catalog.refresh().await.map(drop)
+    }
+
+    async fn prepared(&self) -> Result<Vec<Prepared>, SqlError> {
+        self.cluster.prepared_transactions().await
     }
 
     fn has_unsettled_commit(&self, lock: TableLock) -> bool {

@@ -300,6 +300,7 @@ impl SchemaChanger {
         let version = version.max(self.catalog.current().version());
         let table = [work.table()];
         lock.during(self.barrier.wait_for_all(version, Disturbed::Tables(&table))).await?;
+        self.outwait_prepared((&table, version), locker).await?;
         if state == Some(IndexState::Loading) {
             Box::pin(self.train(work, locker)).await?;
             Box::pin(self.load_index(work, locker)).await?;
@@ -318,7 +319,8 @@ impl SchemaChanger {
     pub(super) async fn advance(&self, work: Work, locker: &Locker) -> Result<(), SqlError> {
         jobs::phase("waiting for writers");
         let (step, lock) = self.commit_locked(Step::Advance(work), work, locker).await?;
-        lock.during(self.announce_once(Some(step.version))).await
+        lock.during(self.announce_once(Some(step.version))).await?;
+        self.outwait_prepared((&[work.table()], step.version), locker).await
     }
 
     /// Commits a later step of a change. Other work than on an index keeps its locks throughout.

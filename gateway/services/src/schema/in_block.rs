@@ -260,6 +260,10 @@ impl SchemaChanger {
         }
         if let Some(version) = version {
             self.barrier.wait_for_all(version, Disturbed::Tables(&tables)).await?;
+            // The block's table locks have waited for them, unless those locks were lost.
+            if !self.prepared_writers(&tables, version).await?.is_empty() {
+                return Err(quorate_kvclient::errors::table_lock_lost());
+            }
         }
         Ok(version.is_some())
     }

@@ -46,6 +46,7 @@ pub mod password;
 mod pin_table;
 pub mod pins;
 mod placing;
+mod prepared;
 pub mod reading;
 mod references;
 mod repair;

@@ -87,6 +87,11 @@ impl Pin {
         self.0.0.latest()
     }
 
+    /// The version of that catalog.
+    pub fn catalog_version(&self) -> u64 {
+        self.latest().catalog.version()
+    }
+
     /// Keeps the pin open beyond this handle.
     pub fn hold(&self) -> Hold {
         self.0.clone()

@@ -198,6 +198,10 @@ impl SchemaChanger {
         }
         let version = self.catalog.current().version();
         self.barrier.wait_for_all(version, Disturbed::Tables(&[table.id])).await?;
+        if !self.prepared_writers(&[table.id], version).await?.is_empty() {
+            watched.rests_until = self.kv.clock().monotonic() + REFERENCE_REST;
+            return Ok(());
+        }
         let txn = Txn::begin(self.kv.clone(), true).seeing_now_for_sure().await;
         let room = TABLE_BYTES_MAX.min(ALL_BYTES_MAX.saturating_sub(sizes.values().sum()));
         let began = self.kv.clock().monotonic();

@@ -88,7 +88,17 @@ impl Admin<'_> {
                 self.restrictions.outside_a_block("BACKUP")?;
                 let wanted = Wanted { changes: *changes, history: *history };
                 let tables = self.client.qualify(tables);
-                let (summary, warnings) = self.gateway.backups.backup(&tables, url, wanted).await?;
+                let prepared = self.gateway.sessions.prepared_if_available().await;
+                let (summary, mut warnings) =
+                    self.gateway.backups.backup(&tables, url, wanted).await?;
+                warnings.extend(prepared.first().map(|first| {
+                    let message = "a backup leaves out the transactions that are only prepared";
+                    let count = prepared.len();
+                    SqlError::new(SqlState::WARNING, message).with_detail(format!(
+                        "At its start, pg_prepared_xacts listed {count}, such as \"{}\".",
+                        first.name
+                    ))
+                }));
                 ("BACKUP", (vec![summary], warnings))
             }
             BackupCommand::Restore { what, url, as_of } => {

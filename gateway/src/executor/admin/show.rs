@@ -68,6 +68,7 @@ impl Admin<'_> {
                 let mut locks = self.gateway.kv().list_locks().await;
                 // `pg_locks` shows the table locks that are held.
                 locks.retain(|lock| lock.table_mode == 0 || !lock.granted);
+                locks.extend(self.prepared_locks().await);
                 locks.sort_by(|a, b| {
                     (&a.key, !a.granted, b.age_ms).cmp(&(&b.key, !b.granted, a.age_ms))
                 });
@@ -80,6 +81,26 @@ impl Admin<'_> {
             }
             _ => None,
         })
+    }
+
+    /// The table locks of the prepared transactions, which stand for their rows.
+    async fn prepared_locks(&self) -> Vec<pb::RowLock> {
+        let mut locks = Vec::new();
+        for prepared in self.gateway.sessions.prepared_if_available().await {
+            let name = quorate_planner::print::literal(&prepared.name);
+            let statement = format!("PREPARE TRANSACTION {name}").into();
+            let owner = pb::LockOwner { id: prepared.id(), statement, ..Default::default() };
+            let age = prepared.age(self.gateway.kv().clock().physical());
+            locks.extend(prepared.tables.iter().map(|(table, mode)| pb::RowLock {
+                key: quorate_kvclient::advisory_keys::row_of_table(*table),
+                owner: Some(owner.clone()),
+                granted: true,
+                age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+                table_mode: mode.number(),
+                ..Default::default()
+            }));
+        }
+        locks
     }
 
     fn lock_row(&self, lock: &pb::RowLock) -> Vec<String> {

@@ -74,8 +74,7 @@ impl Executor {
                     Err(error) => Err(error),
                 };
                 if let Err(error) = &result
-                    && error.sqlstate == SqlState::SERIALIZATION_FAILURE
-                    && self.situation.keeps_block
+                    && self.replays_after(error)
                     && plain
                 {
                     self.txn.state = State::Block(self.txn.replace_block(&before, token, true));
@@ -108,6 +107,11 @@ impl Executor {
                 Ok(tag("COMMIT"))
             }
         }
+    }
+
+    /// Whether the session runs its block again if the end of the block fails in this way.
+    pub(super) fn replays_after(&self, error: &SqlError) -> bool {
+        error.sqlstate == SqlState::SERIALIZATION_FAILURE && self.situation.keeps_block
     }
 
     pub(crate) fn rollback(&mut self, chain: bool) -> Result<Outcome, SqlError> {
@@ -397,7 +401,7 @@ impl Executor {
     }
 
     /// Checks deferred constraints that are now immediate, or all of them if `all` is set.
-    async fn check_deferred(&mut self, all: bool) -> Result<(), SqlError> {
+    pub(super) async fn check_deferred(&mut self, all: bool) -> Result<(), SqlError> {
         let (State::Block(open) | State::Implicit(open)) = &self.txn.state else { return Ok(()) };
         let deferred = open.deferred.clone();
         if deferred.is_empty() {

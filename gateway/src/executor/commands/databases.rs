@@ -33,9 +33,13 @@ impl Executor {
             DatabaseOp::Rename { name, to } => {
                 bound.check(&self.txn.catalog())?;
                 self.refuse_scheduled(name).await?;
+                self.refuse_with_prepared(name).await?;
                 self.wait_until_unused(name, to).await
             }
-            DatabaseOp::Drop { name, .. } => self.refuse_subscribed(name).await,
+            DatabaseOp::Drop { name, .. } => {
+                self.refuse_with_prepared(name).await?;
+                self.refuse_subscribed(name).await
+            }
         }
     }
 
@@ -68,6 +72,20 @@ impl Executor {
         let message = format!("a schedule backs up tables of database \"{database}\"");
         let hint = format!("Drop schedule \"{}\", and create it again afterwards.", schedule.name);
         Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_hint(hint))
+    }
+
+    /// Refuses to drop or rename a database in which transactions are prepared.
+    async fn refuse_with_prepared(&self, database: &str) -> Result<(), SqlError> {
+        let Ok(On::Database(id)) = self.txn.catalog().database_named(database) else {
+            return Ok(());
+        };
+        let all = self.gateway.cluster.prepared_transactions().await?;
+        let Some(prepared) = all.iter().find(|prepared| prepared.database == id) else {
+            return Ok(());
+        };
+        let message = format!("database \"{database}\" is being accessed by other users");
+        let detail = format!("The prepared transaction \"{}\" uses the database.", prepared.name);
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail))
     }
 
     /// Refuses to drop a database with a subscription, whose slot would stay on the publisher.

@@ -10,6 +10,7 @@ mod filling;
 mod indexes;
 mod large_objects;
 mod locks;
+mod prepared;
 mod set;
 mod temporary;
 
@@ -60,6 +61,10 @@ impl Executor {
             Kind::Begin(modes) => self.begin(modes, &prepared.statement.text),
             Kind::Commit(chain) => self.commit(*chain).await,
             Kind::Rollback(chain) => self.rollback(*chain),
+            Kind::PrepareTransaction(name) => Box::pin(self.prepare_transaction(name)).await,
+            Kind::FinishPrepared { name, commits } => {
+                Box::pin(self.finish_prepared(name, *commits)).await
+            }
             Kind::Savepoint(name) => {
                 self.txn.savepoint(&self.settings, name).map(|()| tag("SAVEPOINT"))
             }

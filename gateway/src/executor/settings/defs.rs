@@ -277,7 +277,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("max_parallel_maintenance_workers", Kind::Int(0, 1_024), "2"),
     inert("max_parallel_workers", Kind::Int(0, 1_024), "8"),
     setting("max_parallel_workers_per_gather", Kind::Int(0, 1_024), "2"),
-    setting("max_prepared_transactions", Kind::Limit, "0"),
+    setting("max_prepared_transactions", Kind::System(0, 10_000), "1000"),
     setting("max_replication_slots", Kind::Limit, "1000"),
     inert("max_stack_depth", Kind::Memory(1), "2MB"),
     setting("max_wal_senders", Kind::Limit, "1000"),

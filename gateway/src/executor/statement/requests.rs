@@ -47,6 +47,8 @@ fn check_allowed(
         Kind::Begin(_)
         | Kind::Commit(_)
         | Kind::Rollback(_)
+        | Kind::PrepareTransaction(_)
+        | Kind::FinishPrepared { .. }
         | Kind::Savepoint(_)
         | Kind::RollbackTo(_)
         | Kind::Release(_) => Err(SqlError::unsupported("this transaction command in a routine")),

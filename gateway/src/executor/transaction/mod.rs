@@ -527,6 +527,9 @@ impl Restrictions {
 fn ends_transaction(statement: &Statement) -> bool {
     matches!(
         statement.kind,
-        StatementKind::Commit(_) | StatementKind::Rollback(_) | StatementKind::RollbackTo(_)
+        StatementKind::Commit(_)
+            | StatementKind::PrepareTransaction(_)
+            | StatementKind::Rollback(_)
+            | StatementKind::RollbackTo(_)
     )
 }

@@ -80,6 +80,7 @@ impl<'c> Needs<'c> {
                 let has = |name: &str| settings.0.contains_key(name);
                 self.add_if(has(LEADERS_SETTING), Feature::Regions);
                 self.add_if(LIMIT_SETTINGS.into_iter().any(has), Feature::ConnectionLimits);
+                self.add_if(has("max_prepared_transactions"), Feature::PreparedTransactions);
             }
         }
     }
