@@ -19,7 +19,11 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.UUID;
+import javax.sql.XAConnection;
+import javax.transaction.xa.XAResource;
+import javax.transaction.xa.Xid;
 import org.postgresql.PGConnection;
+import org.postgresql.xa.PGXADataSource;
 
 /** The JDBC driver of PostgreSQL. */
 final class Jdbc {
@@ -32,7 +36,40 @@ final class Jdbc {
             Checks.check("results read in parts", () -> parts(db));
             Checks.check("COPY", () -> copy(db));
             Checks.check("metadata", () -> metadata(db));
+            Checks.check("XA across connections", () -> branches(db));
         }
+    }
+
+    private record Branch(int getFormatId, byte[] getGlobalTransactionId, byte[] getBranchQualifier) implements Xid {}
+
+    private static void branches(Connection db) throws Exception {
+        db.createStatement().execute("DROP TABLE IF EXISTS branches; CREATE TABLE branches (id int PRIMARY KEY)");
+        PGXADataSource source = new PGXADataSource();
+        source.setUrl(Checks.URL);
+        for (byte id = 1; id <= 2; id++) {
+            XAConnection first = source.getXAConnection();
+            Xid xid = new Branch(7, new byte[] {id}, new byte[] {0});
+            Connection work = first.getConnection();
+            first.getXAResource().start(xid, XAResource.TMNOFLAGS);
+            work.createStatement().execute("INSERT INTO branches VALUES (" + id + ")");
+            first.getXAResource().end(xid, XAResource.TMSUCCESS);
+            first.getXAResource().prepare(xid);
+            first.close();
+        }
+        XAConnection second = source.getXAConnection();
+        for (Xid xid : second.getXAResource().recover(XAResource.TMSTARTRSCAN)) {
+            if (xid.getGlobalTransactionId()[0] == 1) {
+                second.getXAResource().commit(xid, false);
+            } else {
+                second.getXAResource().rollback(xid);
+            }
+        }
+        second.close();
+        ResultSet rows = db.createStatement().executeQuery("SELECT array_agg(id)::text FROM branches");
+        if (!rows.next() || !"{1}".equals(rows.getString(1))) {
+            throw new AssertionError("the committed branches are " + rows.getString(1));
+        }
+        db.createStatement().execute("DROP TABLE branches");
     }
 
     private static void eachType(Connection db) throws Exception {

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use super::bank::{Audit, Bank, NUMBERS_PER_CLIENT, Transfer};
 use super::constraints::{self, Constraints};
 use super::lists::{ListTransaction, Lists};
+use super::manager::Manager;
 use super::migrations::{EVERYTHING, Migrations, Setting};
 use super::mixed::Mixed;
 use super::schema::{CODE_NO_TABLE, Look};
@@ -107,7 +108,9 @@ impl Shared {
         match self.workload {
             Workload::Migrations => Self { migrations: Some(Migrations::new(setting)), ..self },
             Workload::Mixed => Self { mixed: Some(Mixed::new(setting)), ..self },
-            Workload::Isolation | Workload::Constraints | Workload::All => self,
+            Workload::Isolation | Workload::Constraints | Workload::All | Workload::Prepared => {
+                self
+            }
         }
     }
 
@@ -175,6 +178,18 @@ impl Shared {
         outcome
     }
 
+    /// Runs a transaction through a manager, if the client has one.
+    async fn run_with(
+        &self,
+        (session, manager): (&mut Session, &mut Option<Manager>),
+        attempt: &mut impl Attempt,
+    ) -> ClientOutcome {
+        match manager {
+            Some(manager) => manager.run(session, attempt).await,
+            None => self.run(session, attempt).await,
+        }
+    }
+
     fn compare(&self, mark: Option<&str>) {
         if mark != Some(self.mark.as_str()) {
             self.taken.store(true, Ordering::Relaxed);
@@ -217,6 +232,8 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
     let mut rng = StdRng::seed_from_u64(terminal_seed(shared.seed, number as usize));
     let mut session = shared.session(number);
     let mut transfer = i64::from(number) * NUMBERS_PER_CLIENT;
+    let mut manager =
+        (shared.workload == Workload::Prepared).then(|| Manager::new(&shared.mark, number));
     while !shared.stopped() {
         if !session.ready().await {
             continue;
@@ -236,7 +253,7 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
         } else if rng.random_range(0..TRANSFER_OF) == 0 {
             transfer += 1;
             let mut transfer = Transfer::draw(transfer, shared.level, &mut rng);
-            let outcome = shared.run(&mut session, &mut transfer).await;
+            let outcome = shared.run_with((&mut session, &mut manager), &mut transfer).await;
             shared.bank.note(&transfer, &outcome);
             match transfer.rolls_back() {
                 true => continue,
@@ -245,7 +262,7 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
         } else {
             let transaction = shared.lists.draw_transaction(shared.level, &mut rng);
             let server = session.server();
-            match run_on_lists(&shared, &mut session, server, transaction).await {
+            match run_on_lists(&shared, (&mut session, &mut manager), server, transaction).await {
                 Some(outcome) => outcome,
                 None => continue,
             }
@@ -256,18 +273,23 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
             pause(Duration::from_micros(us)).await;
         }
     }
+    if let Some(manager) = &mut manager
+        && session.ready().await
+    {
+        manager.recover(&mut session).await;
+    }
 }
 
 /// Runs a list transaction and records it; `None` if it rolled back on purpose.
 async fn run_on_lists(
     shared: &Shared,
-    session: &mut Session,
+    (session, manager): (&mut Session, &mut Option<Manager>),
     server: usize,
     mut transaction: ListTransaction,
 ) -> Option<ClientOutcome> {
     let process = session.process();
     let invoked_ns = shared.elapsed_ns();
-    let outcome = shared.run(session, &mut transaction).await;
+    let outcome = shared.run_with((session, manager), &mut transaction).await;
     let completed_ns = shared.elapsed_ns();
     let rolls_back = transaction.rolls_back();
     let written = transaction.written(&outcome, process, server as u64, invoked_ns..completed_ns);
@@ -340,7 +362,7 @@ async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bo
         if session.ready().await {
             if !listed {
                 let all = ListTransaction::read_all(shared.level, shared.lists.all());
-                let outcome = run_on_lists(shared, &mut session, server, all).await;
+                let outcome = run_on_lists(shared, (&mut session, &mut None), server, all).await;
                 listed = outcome == Some(ClientOutcome::Acknowledged);
             }
             let mut audit = Audit::of_everything(&shared.bank);

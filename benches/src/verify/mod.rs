@@ -17,6 +17,7 @@ mod bank;
 mod clients;
 pub mod constraints;
 pub mod lists;
+mod manager;
 pub mod migrations;
 mod mixed;
 mod nodes;
@@ -68,6 +69,8 @@ pub enum Workload {
     /// Lists and transfers beside loads, large updates, index builds, changes of buckets, cached
     /// reports, backups and restores; needs Quorate
     Mixed,
+    /// Lists and transfers in two phases, with a transaction manager that crashes between them
+    Prepared,
 }
 
 impl Workload {
@@ -252,6 +255,11 @@ async fn work(
     mut nodes: Option<&mut Nodes>,
 ) -> Result<Verdict, BenchError> {
     let level = args.level.unwrap_or(Isolation::RepeatableRead);
+    if args.workload == Workload::Prepared && level == Isolation::Serializable {
+        return Err(BenchError::Usage(String::from(
+            "serializable transactions cannot be prepared",
+        )));
+    }
     // Before tables are dropped: a path that is refused costs nothing.
     let history = Output::open_if_asked(args.history.as_ref())?;
     let seconds = Output::open_if_asked(args.timeline.as_ref())?;

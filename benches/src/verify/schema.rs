@@ -9,6 +9,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 use super::bank::{ACCOUNTS, BALANCE_INITIAL};
 use super::clients::SLOTS;
 use super::lists::KEYS_PER_SLOT;
+use super::manager;
 use super::migrations::Setting;
 use super::session::{Attempt, Failure, Link};
 use super::{VerifyArgs, Workload, bank, constraints, migrations, mixed};
@@ -67,6 +68,15 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting,
     let is_mixed = args.workload == Workload::Mixed;
     if is_mixed && !is_quorate {
         return Err(BenchError::Usage(String::from("the mixed workload needs Quorate")));
+    }
+    if args.reset {
+        // An interrupted run may have left some. Not every server lists them.
+        let listed = client.simple_query(&manager::listing(manager::PREFIX)).await;
+        for message in listed.unwrap_or_default() {
+            if let tokio_postgres::SimpleQueryMessage::Row(row) = message {
+                execute(client, row.get(0).unwrap_or_default()).await?;
+            }
+        }
     }
     let more_tables = constraints::TABLES.into_iter();
     let more_tables = more_tables.filter(|_| args.reset || args.workload.has_constraints());

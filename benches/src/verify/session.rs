@@ -66,6 +66,11 @@ pub trait Link: Send {
     /// Statements from here on may commit, so a failure leaves the outcome unknown.
     fn commits(&mut self);
 
+    /// The statement that ends a block.
+    fn end_of_block(&mut self) -> String {
+        String::from("COMMIT")
+    }
+
     /// Runs a statement and returns its rows and the number of affected rows.
     ///
     /// # Errors
@@ -98,7 +103,8 @@ pub trait Attempt {
 /// The commit failed.
 pub async fn commit(link: &mut impl Link) -> Result<(), Failure> {
     link.commits();
-    link.run("COMMIT").await.map(drop)
+    let end = link.end_of_block();
+    link.run(&end).await.map(drop)
 }
 
 /// The link over a connection.
@@ -106,9 +112,18 @@ struct Connection<'a> {
     server: &'a Server,
     client: &'a Client,
     committing: bool,
+    /// The name under which a block is prepared instead of committed, until that is sent.
+    branch: Option<&'a str>,
 }
 
 impl Link for Connection<'_> {
+    fn end_of_block(&mut self) -> String {
+        match self.branch.take() {
+            Some(name) => format!("PREPARE TRANSACTION '{name}'"),
+            None => String::from("COMMIT"),
+        }
+    }
+
     fn commits(&mut self) {
         self.committing = true;
     }
@@ -132,7 +147,8 @@ impl Link for Connection<'_> {
         let mut server = self.server.clone();
         server.config.dbname(database);
         let client = connect(&server).await.map_err(|_| Failure(None))?;
-        let mut link = Connection { server: &server, client: &client, committing: false };
+        let mut link =
+            Connection { server: &server, client: &client, committing: false, branch: None };
         Ok(link.run(sql).await?.0)
     }
 }
@@ -203,7 +219,8 @@ impl Session {
         Ok(client)
     }
 
-    fn move_on(&mut self) {
+    /// Drops the connection; the next one goes to another server.
+    pub fn move_on(&mut self) {
         self.client = None;
         self.server = (self.server + 1) % self.servers.len().max(1);
     }
@@ -211,12 +228,23 @@ impl Session {
     /// Runs one transaction once and returns its outcome. Afterwards the session is ready for the
     /// next one, or has moved to another server.
     pub async fn run(&mut self, attempt: &mut impl Attempt) -> ClientOutcome {
+        self.run_as(attempt, None).await.0
+    }
+
+    /// Like [`Self::run`]. With a name, a block is only prepared; returns whether that was sent.
+    pub async fn run_as(
+        &mut self,
+        attempt: &mut impl Attempt,
+        branch: Option<&str>,
+    ) -> (ClientOutcome, bool) {
         let Some(client) = &self.client else {
-            return ClientOutcome::Refused(CONNECTION.to_owned());
+            return (ClientOutcome::Refused(CONNECTION.to_owned()), false);
         };
-        let mut link = Connection { server: &self.servers[self.server], client, committing: false };
+        let mut link =
+            Connection { server: &self.servers[self.server], client, committing: false, branch };
         let sent = tokio::time::timeout(TRANSACTION_LIMIT, attempt.send(&mut link)).await;
         let committing = link.committing;
+        let has_prepared = link.branch != branch;
         let outcome = match &sent {
             Ok(Ok(())) => ClientOutcome::Acknowledged,
             Ok(Err(failure)) => failure.outcome(committing),
@@ -236,7 +264,7 @@ impl Session {
                 self.move_on();
             }
         }
-        outcome
+        (outcome, has_prepared)
     }
 }
 

@@ -224,7 +224,7 @@ pub(crate) fn with_prepared(error: SqlError, what: &str, name: &str) -> SqlError
 
 /// The same for a lock on a key, if a prepared transaction has it.
 pub(crate) fn held_by_prepared(kv: &KvClient, error: SqlError, lock: &pb::Locked) -> SqlError {
-    match super::prepared::holder_of(lock) {
+    match super::prepared::names::holder_of(lock) {
         Some(name) => with_prepared(error, &kv.name(&lock.key), &name),
         None => error,
     }

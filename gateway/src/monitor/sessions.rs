@@ -334,7 +334,8 @@ impl ClusterSessions {
             })
         };
         let mut rows = Vec::from_iter(locks.iter().filter_map(row));
-        let databases = catalog.all_databases(MAIN);
+        let first = catalog.of(&None);
+        let databases = first.all_databases(MAIN);
         for prepared in prepared {
             let database = databases.iter().find(|(id, _)| *id == prepared.database);
             rows.extend(prepared.tables.iter().map(|(table, mode)| LockRow {

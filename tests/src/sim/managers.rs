@@ -9,7 +9,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinHandle;
 
 use super::bank::{Bank, STUCK_AFTER};
-use super::client::{Client, Failed, Rows};
+use super::client::{Client, Failed};
 use super::machine::Machine;
 use super::runtime;
 
@@ -49,6 +49,8 @@ pub async fn start(
     Ok(tasks)
 }
 
+type Rows = Vec<Vec<String>>;
+
 struct Worker {
     bank: Arc<Bank>,
     rng: StdRng,
@@ -64,9 +66,9 @@ impl Worker {
         let up = self.bank.up_from(self.rng.random()).ok_or(Failed::Broken)?;
         let mut client = Client::connect(&up)?;
         let all = async {
-            let mut rows = client.query("SET lock_timeout = 1000").await?;
+            let mut rows = client.texts("SET lock_timeout = 1000").await?.0;
             for sql in statements {
-                rows = client.query(sql).await?;
+                rows = client.texts(sql).await?.0;
             }
             Ok(rows)
         };
@@ -85,7 +87,10 @@ impl Worker {
                 return;
             }
             let is_prepared = self.prepare(number).await.is_ok();
-            self.pause().await;
+            // Some transactions stay prepared for longer than an index takes to build.
+            for _ in 0..if self.rng.random_ratio(1, 8) { 20 } else { 1 } {
+                self.pause().await;
+            }
             if is_prepared {
                 let commits = self.rng.random_ratio(3, 4);
                 self.decide(number, commits).await;
@@ -127,7 +132,7 @@ impl Worker {
         }
         let receipts = format!("SELECT count(*) FROM receipt WHERE id = {number}");
         if let Ok(found) = self.run(&[&receipts]).await
-            && found.concat() != [Some(commits.into())]
+            && found.concat() != [u8::from(commits).to_string()]
         {
             let trace = self.bank.trace();
             trace.violation(format_args!("after {decision}, {number} has {found:?} receipts"));
@@ -138,7 +143,7 @@ impl Worker {
     async fn roll_back_forgotten(&mut self, id: i64) {
         let list =
             format!("SELECT gid::int8 FROM pg_prepared_xacts WHERE gid::int8 / {NUMBERS} = {id}");
-        for number in self.run(&[&list]).await.unwrap_or_default().into_iter().flatten().flatten() {
+        for number in self.run(&[&list]).await.unwrap_or_default().concat() {
             // The next round finds it again.
             let _ = self.run(&[&format!("ROLLBACK PREPARED '{number}'")]).await;
         }
@@ -150,23 +155,21 @@ impl Worker {
             self.pause().await;
             let till = self.rng.random_range(1..=PURSES);
             let sql = match self.rng.random_range(0..4) {
-                0 => "CREATE INDEX IF NOT EXISTS by_coins ON purse (coins)",
-                1 => "DROP INDEX IF EXISTS by_coins",
+                0 => "CREATE INDEX IF NOT EXISTS by_till ON receipt (till)",
+                1 => "DROP INDEX IF EXISTS by_till",
                 _ => &format!("DELETE FROM till WHERE id = {till}"),
             };
             // Any of them may fail, or wait for too long.
             let _ = self.run(&[sql]).await;
             if let Ok(found) = self.run(&[BROKEN]).await
-                && found.concat() != [Some(0), Some(0)]
+                && found.concat() != ["0", "0"]
             {
                 self.bank.trace().violation(format_args!("coins and orphans are {found:?}"));
             }
-            let wrong = "SELECT count(*) FROM purse a WHERE NOT EXISTS \
-                         (SELECT FROM purse b WHERE b.coins = a.coins AND b.id + 0 = a.id OFFSET 0)";
-            if let Ok(found) = self.run(&[wrong]).await
-                && found.concat() != [Some(0)]
+            if let Ok(found) = self.run(&["CHECK TABLE receipt"]).await
+                && found.iter().any(|row| !row.concat().contains("not checked"))
             {
-                self.bank.trace().violation(format_args!("{found:?} purses lack their entries"));
+                self.bank.trace().violation(format_args!("the receipts are wrong: {found:?}"));
             }
         }
     }

@@ -546,8 +546,9 @@ fn of_local_trouble() -> [Plant; 3] {
 static MOVES: LazyLock<Plant> = LazyLock::new(|| plant("moves", "none", &[], Scenario::of_moves()));
 
 /// No bug: it only names the scenario of transaction managers.
-static MANAGERS: LazyLock<Plant> =
-    LazyLock::new(|| plant("managers", "none", &[], Scenario::of_managers()));
+static MANAGERS: LazyLock<Plant> = LazyLock::new(|| {
+    plant("managers", "none", &[], Scenario { storage: collecting(), ..Scenario::of_managers() })
+});
 
 /// A mechanism that is not a rule: its removal does no harm, and no seed finds anything.
 pub static HARMLESS: Plant = Plant {

@@ -1,7 +1,7 @@
 //! Transactions that clients prepare (rules P17 to P20), on three nodes.
 
 use quorate_tests::bank;
-use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::cluster::{Cluster, Demo, Options};
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
@@ -81,7 +81,7 @@ async fn it_keeps_its_locks_and_holds_up_no_reader() {
         prepare(&second, harmless, "locks too").await;
         text(&first, "ROLLBACK PREPARED 'locks too'").await;
 
-        text(&second, &format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {STATE}")).await;
+        text(&second, &format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {STATE}")).await;
         text(&first, &format!("{decision} PREPARED 'locks'")).await;
         assert_eq!(text(&second, STATE).await, BEFORE);
         text(&second, "COMMIT").await;
@@ -90,6 +90,24 @@ async fn it_keeps_its_locks_and_holds_up_no_reader() {
         assert_eq!(text(&second, MINE).await, "");
     }
     assert_eq!(text(&first, "CHECK TABLE parent").await, "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scan_passes_many_in_few_rounds() {
+    let database = Database::create().await;
+    let client = with_tables(&database.url(0)).await;
+    for id in 10..70 {
+        let insert = format!("INSERT INTO parent VALUES ({id})");
+        prepare(&client, &insert, &format!("many {id}")).await;
+    }
+    let plan = text(&client, "EXPLAIN ANALYZE SELECT sum(n) FROM parent").await;
+    let rounds = plan.split("rpc_rounds=").nth(1).expect("the plan has its rounds");
+    let rounds = rounds.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default();
+    assert!(rounds.parse::<u32>().expect("a number") < 30, "{plan}");
+    assert_eq!(text(&client, STATE).await, BEFORE);
+    for id in 10..70 {
+        text(&client, &format!("ROLLBACK PREPARED 'many {id}'")).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -233,4 +251,43 @@ async fn it_commits_after_splits_a_backup_and_the_death_of_all_nodes() {
     assert_eq!(text(&client, &status).await, "committed");
     assert_eq!(text(&client, changes).await, "4");
     assert_eq!(text(&client, "CHECK TABLE parent").await, "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_that_a_release_has_stored_keeps_its_locks_and_commits() {
+    let _permit = permit::light().await;
+    let archive = quorate_tests::root().join("tests/compat/format-41/data.tar.gz");
+    let folder = crate::compat::unpacked(&archive);
+    let data = folder.path().join("data").display().to_string();
+    let demo = Demo::plain(&["--data-dir", &data]).expect("it opens");
+    let client = connect(demo.url()).await;
+    assert_waits(&client, "DELETE FROM parent WHERE id = 2", "kept").await;
+    text(&client, "COMMIT PREPARED 'kept'").await;
+    assert_eq!(text(&client, STATE).await, "3|1|1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
+async fn it_outlives_its_gateway_and_the_window_of_garbage_collection() {
+    let _permit = permit::busy().await;
+    let env = vec![("QUORATE_GC_WINDOW_S".to_owned(), "1".to_owned())];
+    let cluster = Cluster::start(Options { env, ..Options::replicated(4, 3) }.balancing()).await;
+    let client = with_tables(&cluster.url(0)).await;
+    prepare(&connect(&cluster.url(1)).await, WORK, "old").await;
+    let then = text(&client, "SELECT now()").await;
+    text(&client, "DECOMMISSION NODE 2").await;
+    let has_left = async || cluster.said(1).contains("node 2 has left the cluster");
+    wait_until_async("its gateway is gone", PATIENCE, has_left).await;
+    let old = format!("SELECT FROM parent AS OF SYSTEM TIME '{then}'");
+    let is_too_old = async || {
+        client.batch_execute(&old).await.is_err_and(|error| bank::sqlstate(&error) == "72000")
+    };
+    wait_until_async("the window has passed", PATIENCE, is_too_old).await;
+    assert_eq!(text(&client, STATE).await, BEFORE);
+    for sql in BLOCKED {
+        assert_waits(&client, sql, "old").await;
+    }
+    text(&client, "COMMIT PREPARED 'old'").await;
+    assert_eq!(text(&client, STATE).await, AFTER);
+    assert_eq!(text(&client, "CHECK CLUSTER").await, "");
 }

@@ -48,6 +48,18 @@ fn work_on_constraints(urls: &[String], level: &str) {
     assert!(said.contains("of these constraints") && said.contains("clean: nothing"), "{said}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_in_two_phases_are_clean() {
+    let _permit = permit::busy().await;
+    let cluster = Cluster::steady().await;
+    for level in &LEVELS[..2] {
+        let args = ["--level", level, "--transactions", "200", "--duration", "5m", "--reset"];
+        let more = ["--clients", "4", "--split", "--workload", "prepared"];
+        let said = said(&verify(&cluster.urls(), &[&args[..], &more[..]].concat()), 0);
+        assert!(said.contains("clean: nothing"), "{said}");
+    }
+}
+
 fn work_on_migrations(urls: &[String], level: &str, backup_url: &str) {
     let args = ["--level", level, "--transactions", "100", "--duration", "5m", "--reset"];
     let more = ["--split", "--workload", "migrations", "--backup-url", backup_url];

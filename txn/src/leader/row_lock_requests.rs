@@ -182,7 +182,7 @@ impl LeaderState {
         };
         match self.in_writers_way(key, TxnId::default(), view)? {
             Some(waiting) if !is_harmless(&waiting) => Ok(Some(waiting)),
-            // A key that has a row cannot be added, whoever has locked it.
+            // A key that has a row cannot be added, so its locks do not matter.
             _ if !view.refusals_stand()
                 || request.purpose() == pb::LockPurpose::Adding
                     && view.latest_start(key)?.is_some() =>

@@ -1,142 +1,37 @@
 //! The transactions that clients prepare, and decide later (rules P17 to P20).
 //!
 //! * This module lists and decides them.
-//! * `promise`: prepares one.
+//! * `promise`: prepares one; `names`: their keys; `description`: their records.
 
+pub(crate) mod description;
+pub(crate) mod names;
 mod promise;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message as _;
-use quorate_catalog::ObjectId;
 use quorate_catalog::kv::Span;
-use quorate_proto::Timestamp;
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
-use quorate_txn::keys::{self, SystemClass};
+use quorate_txn::keys;
 use quorate_txn::recovery::Recovery;
-use quorate_txn::state::{TxnMeta, Verdict};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_txn::state::Verdict;
+use quorate_types::error::{SqlError, SqlResult};
 
+pub use self::description::Prepared;
+use self::names::{all_anchors, anchor_of};
+pub use self::names::{check_name, missing};
 pub use self::promise::Preparation;
 use crate::commit::Driver;
 use crate::config::{PREPARED_POLL_MAX, PREPARED_POLL_MIN, PREPARED_RESOLVE_TIMEOUT, READ_TIMEOUT};
 use crate::pages::clip;
 use crate::sender::Outgoing;
-use crate::table_locks::{TableLock, locks_from_pb};
 use crate::{KvClient, errors, runtime};
-
-/// The longest name in bytes, as in PostgreSQL.
-const NAME_BYTES_MAX: usize = 199;
-
-/// The anchor of the transaction with this name.
-fn anchor_of(name: &str) -> Bytes {
-    keys::system_key(SystemClass::PreparedTransactions, name.as_bytes())
-}
-
-fn all_anchors() -> Span {
-    Span::of_prefix(keys::system_prefix(SystemClass::PreparedTransactions))
-}
-
-/// The name of the transaction with this anchor.
-pub(crate) fn name_of(anchor: &[u8]) -> Option<String> {
-    let name = anchor.strip_prefix(&all_anchors().start[..])?;
-    Some(String::from_utf8_lossy(name).into_owned())
-}
-
-/// The name of the transaction that holds a lock, if its client prepares it.
-pub(crate) fn holder_of(lock: &pb::Locked) -> Option<String> {
-    name_of(&lock.txn.as_ref().filter(|_| lock.is_pushable)?.anchor)
-}
-
-/// Checks the length of a name.
-///
-/// # Errors
-/// `22023`
-pub fn check_name(name: &str) -> SqlResult<()> {
-    if name.len() > NAME_BYTES_MAX {
-        let message = format!("transaction identifier \"{name}\" is too long");
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    }
-    Ok(())
-}
-
-/// `42704` for a name that no prepared transaction has.
-pub fn missing(name: &str) -> SqlError {
-    let message = format!("prepared transaction with identifier \"{name}\" does not exist");
-    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-}
 
 /// The pause before the next look at a prepared transaction that is in the way.
 pub(crate) fn poll_interval(waited: Duration) -> Duration {
     (waited / 8).clamp(PREPARED_POLL_MIN, PREPARED_POLL_MAX)
-}
-
-/// A transaction that waits for its client's decision.
-#[derive(Debug, Clone)]
-pub struct Prepared {
-    /// The name that the client has given it.
-    pub name: String,
-    /// The role that has prepared it.
-    pub owner: ObjectId,
-    /// The database in which it was prepared.
-    pub database: ObjectId,
-    /// When that happened.
-    pub prepared_at: Timestamp,
-    /// The table locks, which are all weak.
-    pub tables: Vec<TableLock>,
-    /// The version of the catalog whose definitions it has written under.
-    pub catalog_version: u64,
-    /// The id that SQL has asked for, or zero.
-    sql_id: u64,
-    txn: TxnMeta,
-}
-
-impl Prepared {
-    fn from_pb(listed: pb::PreparedTxn) -> Option<Self> {
-        let txn = TxnMeta::from_pb(listed.txn.as_ref()?)?;
-        let description = pb::PreparedDescription::decode(listed.description).ok()?;
-        Some(Self {
-            name: name_of(&txn.anchor)?,
-            owner: ObjectId(description.owner),
-            database: ObjectId(description.database),
-            prepared_at: Timestamp(description.prepared_at),
-            tables: locks_from_pb(&description.tables)?,
-            catalog_version: description.catalog_version,
-            sql_id: description.sql_id,
-            txn,
-        })
-    }
-
-    /// The number that the system views show as its `xid`.
-    pub fn xid(&self) -> u32 {
-        if self.sql_id == 0 { self.txn.id.0 as u32 } else { self.sql_id as u32 }
-    }
-
-    /// The id by which ranges know it.
-    pub fn id(&self) -> Bytes {
-        self.txn.id.to_bytes()
-    }
-
-    /// How long it has been prepared.
-    pub fn age(&self, now: Timestamp) -> Duration {
-        now.to_duration().saturating_sub(self.prepared_at.to_duration())
-    }
-
-    /// Whether one of its table locks keeps a session from getting this one.
-    pub fn excludes(&self, (table, wanted): TableLock) -> bool {
-        self.tables
-            .iter()
-            .any(|(id, mode)| *id == table && TableModes::of(*mode).conflict_with(wanted))
-    }
-
-    /// Whether it may have written a table.
-    pub fn writes(&self, table: ObjectId) -> bool {
-        self.tables.contains(&(table, TableMode::RowExclusive))
-    }
 }
 
 impl KvClient {

@@ -19,7 +19,7 @@ use quorate_txn::step::{Action, Input};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::oneshot;
 
-use super::{anchor_of, name_of};
+use super::names::{anchor_of, name_of};
 use crate::buffer::SpilledWrites;
 use crate::commit::{Driver, Machine, Reached};
 use crate::intent::{Hold, Intent, since_first_read};

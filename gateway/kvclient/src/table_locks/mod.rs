@@ -91,7 +91,7 @@ pub trait LockHost: Send + Sync {
     async fn refresh_catalog(&self) -> SqlResult<()>;
 
     /// The prepared transactions, whose table locks no gateway has (rule P20).
-    async fn prepared(&self) -> SqlResult<Vec<crate::prepared::Prepared>>;
+    async fn prepared(&self) -> SqlResult<Vec<crate::prepared::description::Prepared>>;
 
     /// Whether a commit of this gateway that conflicts with a lock may still be admitted.
     fn has_unsettled_commit(&self, lock: TableLock) -> bool;

@@ -25,7 +25,7 @@ use crate::config::{
 use crate::deadlocks::can_yield;
 use crate::intent::Intent;
 use crate::locks::{Locks, until};
-use crate::prepared::Prepared;
+use crate::prepared::description::Prepared;
 use crate::statement_info::StatementInfo;
 use crate::{KvClient, errors, runtime};
 
@@ -346,7 +346,7 @@ impl TableLocks {
         Ok(())
     }
 
-    /// Waits for a prepared transaction that has a table. The error of [`Self::limited`] names both.
+    /// Waits for a prepared transaction that has a table. [`Self::limited`] names both.
     ///
     /// # Errors
     /// As for any read.

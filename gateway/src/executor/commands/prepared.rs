@@ -162,7 +162,7 @@ impl Executor {
         }
         if prepared.database != self.database_id() {
             // A database may have been dropped while the transaction was being prepared.
-            let catalog = self.gateway.catalog().refresh().await?;
+            let catalog = self.gateway.catalog().refresh().await?.of(&None);
             if catalog.all_databases("").iter().any(|(id, _)| *id == prepared.database) {
                 let message = "prepared transaction belongs to another database";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(

@@ -140,7 +140,8 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
         | K::DiscardSequences
         | K::SetConstraints { .. } | K::Nothing(_) | K::Deallocate(_) | K::Prepare { .. }
         | K::Execute { .. } | K::Fetch(_) | K::CloseCursor(_) | K::Maintenance(_)
-        | K::PrepareTransaction(_) | K::FinishPrepared { .. } | K::Noted(..) | K::CreateStatistics(..) => return None,
+        | K::PrepareTransaction(_) | K::FinishPrepared { .. }
+        | K::Noted(..) | K::CreateStatistics(..) => return None,
     })
 }
 
