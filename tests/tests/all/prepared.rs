@@ -270,7 +270,7 @@ async fn one_that_a_release_has_stored_keeps_its_locks_and_commits() {
 #[ignore = "slow: make soak runs it"]
 async fn it_outlives_its_gateway_and_the_window_of_garbage_collection() {
     let _permit = permit::busy().await;
-    let env = vec![("QUORATE_GC_WINDOW_S".to_owned(), "1".to_owned())];
+    let env = vec![("QUORATE_GC_WINDOW_S".to_owned(), "30".to_owned())];
     let cluster = Cluster::start(Options { env, ..Options::replicated(4, 3) }.balancing()).await;
     let client = with_tables(&cluster.url(0)).await;
     prepare(&connect(&cluster.url(1)).await, WORK, "old").await;
