@@ -311,7 +311,7 @@ CREATE TABLE streamed (id int PRIMARY KEY, code int UNIQUE)
 CREATE PUBLICATION ordered FOR TABLE streamed
 DO $$ BEGIN INSERT INTO streamed VALUES (1, 1); UPDATE streamed SET id = 2, code = 2; ALTER TABLE streamed ADD note text; END $$
 
--- format 41: prepared transactions
+-- format 41: PreparedTransactions
 BEGIN; PREPARE TRANSACTION 'upgraded'
 COMMIT PREPARED 'upgraded'
 ALTER SYSTEM SET max_prepared_transactions = 500

@@ -13,7 +13,6 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use futures::future::BoxFuture;
-use quorate_kvclient::runtime;
 use quorate_proto::NodeService;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::tls::incoming::{Guests, Incoming};
@@ -24,7 +23,6 @@ use tower::ServiceExt as _;
 
 use super::metrics::Scrape;
 use crate::Gateway;
-use crate::config::SESSION_LIST_TIMEOUT;
 
 #[derive(Clone)]
 struct Shared {
@@ -164,8 +162,7 @@ async fn metrics(State(shared): State<Shared>, with_earlier_names: bool) -> Stri
     {
         scrape.add_node(&status);
     }
-    let list = shared.gateway.cluster.prepared_transactions();
-    if let Some(Ok(prepared)) = runtime::within(SESSION_LIST_TIMEOUT, list).await {
+    if let Some(prepared) = shared.gateway.sessions.prepared_for_scrape().await {
         scrape.add_prepared(&prepared, shared.gateway.kv().clock().physical());
     }
     scrape.into_text(with_earlier_names)

@@ -5,8 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use quorate_kvclient::advisory_keys::{FIRST_DATABASE, Subject, row_of, subject_of};
 use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::{KvClient, runtime};
@@ -36,6 +38,8 @@ use crate::config::SESSION_LIST_TIMEOUT;
 
 /// The most bytes of a statement that are sent to another node.
 const TEXT_BYTES_MAX: usize = 1_024;
+/// Scrapes of the metrics list the prepared transactions at most once in this time.
+const PREPARED_LIST_INTERVAL: Duration = Duration::from_secs(5);
 const STATES: [&str; 4] =
     ["active", "idle", "idle in transaction", "idle in transaction (aborted)"];
 
@@ -116,6 +120,8 @@ pub struct ClusterSessions {
     cluster: Arc<Cluster>,
     pub(super) rates: Rates,
     neighbours: Neighbours,
+    /// The prepared transactions of the last scrape that has listed them, and its time.
+    scraped: Mutex<Option<(Duration, Vec<Prepared>)>>,
 }
 
 impl fmt::Debug for ClusterSessions {
@@ -142,6 +148,7 @@ impl ClusterSessions {
             cluster: cluster.clone(),
             rates: Rates::default(),
             neighbours: Neighbours::default(),
+            scraped: Mutex::default(),
         })
     }
 
@@ -349,10 +356,25 @@ impl ClusterSessions {
         rows
     }
 
+    /// The prepared transactions for the metrics; `None` if they cannot be listed.
+    pub(super) async fn prepared_for_scrape(&self) -> Option<Vec<Prepared>> {
+        let now = self.kv.clock().monotonic();
+        let known = self.scraped.lock().clone();
+        if let Some((_, list)) = known.filter(|(at, _)| now < *at + PREPARED_LIST_INTERVAL) {
+            return Some(list);
+        }
+        let list = self.prepared_in_time().await?;
+        *self.scraped.lock() = Some((now, list.clone()));
+        Some(list)
+    }
+
+    async fn prepared_in_time(&self) -> Option<Vec<Prepared>> {
+        runtime::within(SESSION_LIST_TIMEOUT, self.cluster.prepared_transactions()).await?.ok()
+    }
+
     /// The prepared transactions for a report, which does not wait for a range that is down.
     pub(crate) async fn prepared_if_available(&self) -> Vec<Prepared> {
-        let list = runtime::within(SESSION_LIST_TIMEOUT, self.cluster.prepared_transactions());
-        list.await.and_then(Result::ok).unwrap_or_default()
+        self.prepared_in_time().await.unwrap_or_default()
     }
 
     async fn blockers(&self, pid: i32) -> Vec<i32> {

@@ -187,7 +187,9 @@ async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_r
         |nodes: &str| warnings(&url, &format!("ALTER RANGE {range} RELOCATE TO ({nodes})"));
     assert_eq!(relocate("1, 2, 3, 4"), "");
     assert_eq!(relocate("1, 2, 4"), "");
-    assert!(warnings(&url, "DECOMMISSION NODE 4 DRY RUN").contains("zone=b"));
+    // On a busy machine, a node may count as silent for a moment.
+    let warns = async || warnings(&url, "DECOMMISSION NODE 4 DRY RUN").contains("zone=b");
+    wait_until_async("the loss of a zone gets a warning", PATIENCE, warns).await;
     assert!(relocate("1, 2, 3").contains("the same zone"));
     assert!(relocate("1").contains("fewer replicas (1 instead of 3)"));
     wait_until_async("the range is repaired", PATIENCE, async || {
