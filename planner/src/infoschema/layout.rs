@@ -66,6 +66,7 @@ const OURS: [(&str, &[(&str, PgType)]); 5] = [
             ("grantee", Oid),
             ("privilege", Text),
             ("is_grantable", Text),
+            ("has_option", Text),
         ],
     ),
 ];

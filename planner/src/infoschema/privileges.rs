@@ -41,6 +41,7 @@ fn add_object(
                     grantee: grant.to.map_or(0, role_oid),
                     privilege: *name,
                     is_grantable: acts_as_owner || grant.options.has(*right),
+                    has_option: grant.options.has(*right),
                 });
             }
         }

@@ -56,10 +56,10 @@ SELECT relid, schemaname, relname FROM pg_statio_all_tables;
 
 -- The privileges that the current role gave or holds, with the names of the roles.
 CREATE VIEW quorate_visible_privileges (object, column_name, grantor, grantee, privilege,
-  is_grantable) AS
+  is_grantable, has_option) AS
 SELECT object, column_name, pg_get_userbyid(grantor)::text,
   CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE pg_get_userbyid(grantee)::text END, privilege,
-  is_grantable
+  is_grantable, has_option
 FROM pg_catalog.quorate_privileges
 WHERE CASE WHEN grantee = 0 THEN true
   ELSE pg_has_role(grantee, 'USAGE') OR pg_has_role(grantor, 'USAGE') END;
@@ -109,13 +109,13 @@ WHERE column_name IS NULL AND relkind IN ('r', 'p', 'v');
 
 CREATE VIEW information_schema.column_privileges (grantor, grantee, table_catalog, table_schema,
   table_name, column_name, privilege_type, is_grantable) AS
-SELECT DISTINCT grantor, grantee, current_database(), nspname, relname, attname, privilege,
-  is_grantable
+SELECT grantor, grantee, current_database(), nspname, relname, attname, privilege, is_grantable
 FROM pg_catalog.quorate_visible_privileges JOIN pg_class c ON c.oid = object
 JOIN pg_namespace n ON n.oid = relnamespace
 JOIN pg_attribute ON attrelid = object AND attnum > 0
   AND (column_name IS NULL OR column_name = attname)
-WHERE privilege IN ('INSERT', 'SELECT', 'UPDATE', 'REFERENCES') AND relkind IN ('r', 'p', 'v');
+WHERE privilege IN ('INSERT', 'SELECT', 'UPDATE', 'REFERENCES') AND relkind IN ('r', 'p', 'v')
+GROUP BY grantor, grantee, nspname, relname, attname, privilege, is_grantable, has_option;
 
 CREATE VIEW information_schema.routine_privileges (grantor, grantee, specific_catalog,
   specific_schema, specific_name, routine_catalog, routine_schema, routine_name, privilege_type,
