@@ -294,7 +294,7 @@ impl World {
                 Machine::Promise(m) => m.step(self.now, input),
                 Machine::Manager(txn) => {
                     let txn = txn.clone();
-                    self.manager_hears(txn, input);
+                    self.step_manager(txn, input);
                     Vec::new()
                 }
                 Machine::Recover(m, _) => m.step(self.now, input),

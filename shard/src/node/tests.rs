@@ -363,15 +363,11 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
     for (key, record) in [(&a, pb::RecordKind::Staging), (&z, pb::RecordKind::NoRecord)] {
         let anchor = record == pb::RecordKind::Staging;
         let request = pb::PrepareRequest {
-            is_pushable: false,
-            is_part: false,
-            reserved_bytes: 0,
             txn: Some(txn.clone()),
             writes: vec![cluster.put(key, b"1")],
             record: record as i32,
             keys: if anchor { keys.clone() } else { Vec::new() },
-            lock_owner: Bytes::new(),
-            who: None,
+            ..Default::default()
         };
         match cluster.send(key, Ask::Prepare(request)).await.expect("prepared") {
             Answer::Prepare(pb::PrepareResponse {
@@ -412,15 +408,11 @@ async fn silent_coordinator_expires_and_its_anchor_is_closed() {
     let anchor = key("a");
     let txn = cluster.txn(&anchor);
     let prepare = pb::PrepareRequest {
-        is_pushable: false,
-        is_part: false,
-        reserved_bytes: 0,
         txn: Some(txn.clone()),
         writes: vec![cluster.put(&anchor, b"1")],
         record: pb::RecordKind::Preparing as i32,
         keys: vec![anchor.clone().into()],
-        lock_owner: Bytes::new(),
-        who: None,
+        ..Default::default()
     };
     cluster.send(&anchor, Ask::Prepare(prepare.clone())).await.expect("prepared");
     let lookup = pb::LookupRequest { push_to: 0, txn: Some(txn.clone()), wait_ms: 4000 };
@@ -758,15 +750,11 @@ async fn leftovers_go_to_the_gateway_and_the_meta_range_knows_every_node() {
     let cluster = Cluster::start(3).await;
     let anchor = key("a");
     let prepare = pb::PrepareRequest {
-        is_pushable: false,
-        is_part: false,
-        reserved_bytes: 0,
         txn: Some(cluster.txn(&anchor)),
         writes: vec![cluster.put(&anchor, b"1")],
         record: pb::RecordKind::Preparing as i32,
         keys: vec![anchor.clone().into()],
-        lock_owner: Bytes::new(),
-        who: None,
+        ..Default::default()
     };
     cluster.send(&anchor, Ask::Prepare(prepare)).await.expect("prepared");
     let hook = Arc::new(Hook::default());

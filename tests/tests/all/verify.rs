@@ -52,12 +52,21 @@ fn work_on_constraints(urls: &[String], level: &str) {
 async fn transactions_in_two_phases_are_clean() {
     let _permit = permit::busy().await;
     let cluster = Cluster::steady().await;
-    for level in &LEVELS[..2] {
+    let work = |level| {
         let args = ["--level", level, "--transactions", "200", "--duration", "5m", "--reset"];
         let more = ["--clients", "4", "--split", "--workload", "prepared"];
-        let said = said(&verify(&cluster.urls(), &[&args[..], &more[..]].concat()), 0);
+        verify(&cluster.urls(), &[&args[..], &more[..]].concat())
+    };
+    for level in &LEVELS[..2] {
+        let said = said(&work(level), 0);
         assert!(said.contains("clean: nothing"), "{said}");
+        // Single statements alone would also give a clean run.
+        assert!(!said.contains("55000:") && !said.contains("0A000:"), "{said}");
     }
+    let client = quorate_tests::bank::connect(&cluster.url(0)).await.expect("it answers");
+    crate::groups::text(&client, "ALTER SYSTEM SET max_prepared_transactions = 0").await;
+    let said = String::from_utf8_lossy(&work(LEVELS[0]).stdout).into_owned();
+    assert!(said.contains("55000:"), "the workload prepares nothing: {said}");
 }
 
 fn work_on_migrations(urls: &[String], level: &str, backup_url: &str) {

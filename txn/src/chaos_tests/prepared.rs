@@ -13,7 +13,7 @@ const PREPARED: usize = 50;
 /// The anchors. There are few, so that names are taken and used again.
 const NAMES: [&[u8]; 4] = [b"a1", b"c1", b"f1", b"f2"];
 
-/// What the managers have been told, and what the anchors have recorded.
+/// The outcomes that the managers have received, and those that the anchors have recorded.
 #[derive(Default)]
 pub(super) struct Managers {
     told: BTreeMap<TxnId, Verdict>,
@@ -114,7 +114,7 @@ impl World {
     }
 
     /// A manager gets its answer, and its gateway resolves the locks unless it dies.
-    pub(super) fn manager_hears(&mut self, txn: TxnMeta, input: Input) {
+    pub(super) fn step_manager(&mut self, txn: TxnMeta, input: Input) {
         let Input::Reply(_, pb::range_response::Body::Finish(answer)) = input else { return };
         let Some(verdict) = answer.verdict.as_ref().map(Verdict::from_pb) else { return };
         let managers = self.managers.as_mut().expect("they are there");
@@ -126,7 +126,7 @@ impl World {
         }
     }
 
-    /// A promise is kept, and the rows are what the managers were told.
+    /// Checks that each promise is kept, and that the rows match the reported outcomes.
     pub(super) fn check_prepared(&self) {
         let Some(Managers { told, promised, finished }) = &self.managers else { return };
         for (id, outcome) in &self.outcomes {
