@@ -27,6 +27,9 @@ pub const RESUME_PERCENT: u64 = 10;
 const FLOOR_PERCENT: u64 = 25;
 /// The upper limit of that floor, in bytes.
 const FLOOR_BYTES_MAX: u64 = 256 << 20;
+/// A flush writes each byte once, and a compaction once more before it frees the first copy.
+pub(crate) const WRITTEN_TIMES: u64 = 2;
+
 /// A node checks its disk again after this many bytes of writes.
 const POLL_EVERY_BYTES: u64 = 1 << 20;
 
@@ -207,6 +210,8 @@ struct Inner {
     state: DiskState,
     room: pb::DiskRoom,
     ballast_held: bool,
+    /// The effect of the entries accepted below the reserve, in this period and the one before.
+    accepted: [u64; 2],
 }
 
 impl DiskGuard {
@@ -221,8 +226,9 @@ impl DiskGuard {
             }
             Reserve::Default | Reserve::Bytes(_) => false,
         };
+        let room = pb::DiskRoom::default();
         let inner =
-            Mutex::new(Inner { state: DiskState::Ok, room: pb::DiskRoom::default(), ballast_held });
+            Mutex::new(Inner { state: DiskState::Ok, room, ballast_held, accepted: [0; 2] });
         let guard = Self { source, reserve, inner, unpolled_bytes: AtomicU64::new(0) };
         guard.poll()?;
         Ok(guard)
@@ -279,13 +285,23 @@ impl DiskGuard {
     /// Whether a follower has room for `bytes` bytes of entries. Leaders usually stop sending
     /// earlier. This check covers the time until they know, leaders of older releases, and a
     /// follower that catches up. `unflushed` returns the bytes that the next flush will write.
+    ///
+    /// Entries are applied later, so their effect stays charged for one or two periods.
     pub fn accepts_entries(&self, bytes: u64, unflushed: impl FnOnce() -> u64) -> bool {
-        match self.state_before_writing(bytes) {
-            DiskState::Ok => true,
-            DiskState::ReserveReached { free, reserve } => {
-                free > floor_of(reserve) + unflushed() + bytes
-            }
-        }
+        let DiskState::ReserveReached { free, reserve } = self.state_before_writing(bytes) else {
+            return true;
+        };
+        let needed = floor_of(reserve) + unflushed() + bytes;
+        let accepted = &mut self.inner.lock().accepted;
+        let fits = free > needed + accepted[0] + accepted[1];
+        accepted[0] += if fits { WRITTEN_TIMES * bytes } else { 0 };
+        fits
+    }
+
+    /// Begins the next period of [`Self::accepts_entries`]. Call it about once a second.
+    pub fn begin_period(&self) {
+        let accepted = &mut self.inner.lock().accepted;
+        *accepted = [0, accepted[0]];
     }
 
     fn reserve_bytes(&self, space: Space) -> u64 {
@@ -401,6 +417,19 @@ mod tests {
         source.set(50 << 20);
         assert!(guard.accepts_entries(POLL_EVERY_BYTES, || 0));
         assert!(!guard.accepts_entries(1, || 30 << 20));
+    }
+
+    #[test]
+    fn a_follower_that_catches_up_counts_the_entries_that_it_has_not_applied() {
+        let source = Arc::new(SetSpace::default());
+        source.set(46 << 20);
+        let guard = DiskGuard::new(source, Reserve::Bytes(100 << 20)).unwrap();
+        let burst = || (0..100).filter(|_| guard.accepts_entries(1 << 20, || 0)).count();
+        assert_eq!(burst(), 10, "twice their size fits above the floor");
+        guard.begin_period();
+        assert_eq!(burst(), 0);
+        guard.begin_period();
+        assert_eq!(burst(), 10);
     }
 
     #[test]

@@ -21,6 +21,7 @@ impl Node {
     pub(super) async fn check_disk(&self, was_full: bool) -> bool {
         self.ranges.release_charges();
         let Some(disk) = self.disk.clone() else { return false };
+        disk.begin_period();
         // After an error the guard keeps its state; a disk that fails stops the log.
         let polled = runtime::blocking(self.config.workers_as_tasks, move || disk.poll()).await;
         if let Some(Err(error)) = polled {

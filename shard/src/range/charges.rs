@@ -7,8 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::RangeId;
 
-/// A flush writes each byte once, and a compaction once more before it frees the first copy.
-pub(super) const WRITTEN_TIMES: u64 = 2;
+use crate::disk::WRITTEN_TIMES;
 
 /// A range, and the first key of a write there. An empty key stands for all parts of the range.
 pub(super) type Place = (RangeId, Bytes);

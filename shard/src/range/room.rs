@@ -6,9 +6,10 @@ use quorate_proto::{NodeId, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::SYSTEM_TAG;
 
-use super::charges::{Place, WRITTEN_TIMES};
+use super::charges::Place;
 use super::errors;
 use super::replica::{Ranges, Replica};
+use crate::disk::WRITTEN_TIMES;
 use crate::disk::{DiskGuard, DiskView, floor_of};
 use crate::engine::Cf;
 
