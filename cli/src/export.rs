@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
+use quorate_gateway::duties::Duties;
 use quorate_gateway::session::local::LocalSession;
 use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::SqlError;
@@ -16,11 +17,11 @@ use quorate_shard::log::{LogConfig, RaftEngineLog};
 use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::identity::Identity;
 use quorate_shard::node::{LocalNetwork, Network, Node, OpenDisk, OpenError, Start, Storage};
+use quorate_wiring::attach_gateway;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::args::ExportArgs;
 use crate::output::say;
-use crate::serving::attach_gateway;
 use crate::{clock, output, process, recover};
 
 /// Why nothing was exported.
@@ -138,11 +139,10 @@ pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
     let serving = async {
         let node = if preview.ranges.is_empty() { node } else { reopen(node, &config).await? };
         let gateway = attach_gateway(&node, config.gc_window);
-        process::spawn(gateway.catalog().clone().keep_fresh());
-        Ok::<_, ExportError>((node, gateway))
+        Ok::<_, ExportError>((node, Duties::of_reader(&gateway), gateway))
     };
     let recovered = async { Ok::<_, ExportError>(recovery.carry_out(&lost).await?) };
-    let ((node, gateway), plan) = futures::try_join!(serving, recovered)?;
+    let ((node, _duties, gateway), plan) = futures::try_join!(serving, recovered)?;
     gateway.ready().await?;
     let statement = format!("BACKUP INTO '{}'", args.url.replace('\'', "''"));
     let done = LocalSession::of_first_user(&gateway, gateway.database())?.query(&statement).await;

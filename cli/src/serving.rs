@@ -4,21 +4,16 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_gateway::Gateway;
-use quorate_gateway::session::guests;
+use quorate_gateway::duties::Duties;
 use quorate_planner::catalog::roles::FIRST_NAME;
-use quorate_planner::kv::Span;
 use quorate_proto::tls::CertError;
 use quorate_proto::tls::incoming::Guests;
 use quorate_proto::tls::link::keep_alive;
-use quorate_proto::{Placements, Timestamp, pb};
-use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
-use quorate_shard::node::{GatewayHook, Node, OpenError, Storage, server};
-use quorate_txn::recovery::AbandonedTxn;
+use quorate_shard::node::{Node, OpenError, Storage, server};
+use quorate_wiring::attach_gateway;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -104,105 +99,8 @@ pub struct Serving {
     sessions: JoinHandle<()>,
     gateway: Arc<Gateway>,
     rpc: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
+    duties: Duties,
     others: Vec<JoinHandle<()>>,
-}
-
-/// The node's way to its gateway.
-struct Hook(Arc<Gateway>, Arc<guests::Guests>);
-
-#[async_trait]
-impl GatewayHook for Hook {
-    async fn barrier(&self, catalog_version: u64) -> u64 {
-        match self.0.catalog().barrier(catalog_version).await {
-            Ok(version) => version,
-            Err(e) => {
-                tracing::warn!(error = %e, "a schema barrier failed here");
-                self.0.catalog().current().version()
-            }
-        }
-    }
-
-    async fn read_catalog(&self) {
-        self.0.catalog().read_or_outwait().await;
-    }
-
-    fn adopt_delta(&self, delta: &pb::CatalogDelta) {
-        self.0.catalog().adopt_delta(delta);
-    }
-
-    fn forget_sequences(&self, ids: &[u64]) {
-        self.0.sequences.forget(ids);
-    }
-
-    async fn poll_notifications(&self) {
-        self.0.notifications.poll().await;
-    }
-
-    fn building_tables(&self) -> Vec<u64> {
-        self.0.builds.tables().into_iter().map(|table| table.0).collect()
-    }
-
-    fn jobs(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
-        self.0.jobs.answer(request)
-    }
-
-    fn sessions(&self, request: &pb::SessionsRequest) -> pb::SessionsResponse {
-        self.0.sessions.answer(request)
-    }
-
-    async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
-        self.0.kv().answer_table_locks(request).await
-    }
-
-    async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
-        self.1.run(request).await
-    }
-
-    fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
-        self.0.kv().table_locks.list(waiting_only)
-    }
-
-    async fn finish_recovery(&self, spans: Vec<KeySpan>) -> Result<(), String> {
-        let spans = Vec::from_iter(spans.into_iter().map(|span| Span::new(span.start, span.end)));
-        self.0.finish_recovery(&spans).await.map_err(|error| error.to_string())
-    }
-
-    fn advisory_locks(&self) -> Vec<pb::ClaimedLocks> {
-        self.0.kv().report_advisory_locks()
-    }
-
-    fn oldest_read(&self) -> Option<Timestamp> {
-        self.0.oldest_read()
-    }
-
-    fn stream_hold(&self) -> Option<quorate_shard::range::StreamHold> {
-        let seen = self.0.slots.seen();
-        let has_slots = seen.slots.iter().any(|slot| !slot.is_lost);
-        Some(quorate_shard::range::StreamHold { oldest: seen.oldest, has_slots })
-    }
-
-    fn gc_windows(&self) -> Option<Vec<(KeySpan, Duration)>> {
-        let windows = self.0.catalog().gc_windows()?;
-        let said = |(span, window): (Span, Duration)| (KeySpan::new(span.start, span.end), window);
-        Some(windows.into_iter().map(said).collect())
-    }
-
-    fn placements(&self) -> Option<Arc<Placements>> {
-        self.0.catalog().placements()
-    }
-
-    async fn clean_up(&self, leftovers: Vec<AbandonedTxn>) {
-        self.0.kv().clean_up(leftovers).await;
-    }
-}
-
-/// Creates the gateway of a node.
-pub fn attach_gateway(node: &Node, gc_window: Duration) -> Arc<Gateway> {
-    let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
-    gateway.note_format_at_start(node.format());
-    gateway.kv().table_locks.wait_for_earlier_commits(node.earlier_calls_live_for());
-    node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
-    gateway
 }
 
 /// Opens a node. While it has no cluster, it says so to other nodes and to clients.
@@ -284,14 +182,9 @@ impl Serving {
         });
         let serve = quorate_gateway::pg::serve(gateway.clone(), listeners.sql);
         let sessions = process::spawn(serve);
-        let mut others = vec![
-            process::spawn(gateway.catalog().clone().keep_fresh()),
-            process::spawn(gateway.clone().run_maintenance()),
-            process::spawn(gateway.schema.barrier().clone().fence_silent_nodes()),
-            process::spawn(gateway.schema.clone().keep_copies()),
-            process::spawn(gateway.analyzer.clone().keep_fresh()),
-            process::spawn(quorate_gateway::monitor::rates::sample(gateway.clone())),
-        ];
+        let duties = Duties::start(&gateway);
+        let mut others =
+            vec![process::spawn(quorate_gateway::monitor::rates::sample(gateway.clone()))];
         if let Some(http) = http {
             let console = console.map(|config| quorate_console::routes(gateway.clone(), config));
             let probed = node.clone();
@@ -301,7 +194,7 @@ impl Serving {
             routes.get_or_init(|| health.merge(console.unwrap_or_default()));
             others.push(http);
         }
-        Ok(Self { node, sql_addr, sessions, gateway, rpc, others })
+        Ok(Self { node, sql_addr, sessions, gateway, rpc, duties, others })
     }
 
     /// Whether clients are admitted without authentication.
@@ -334,6 +227,7 @@ impl Serving {
     /// Stops once its sessions have ended: leaders move away, everything is flushed.
     pub async fn shut_down(self) {
         self.node.shutdown().await;
+        drop(self.duties);
         for task in self.others {
             task.abort();
         }

@@ -28,6 +28,7 @@
 
 mod commit;
 pub mod config;
+pub mod duties;
 pub mod executor;
 pub mod monitor;
 pub mod notifications;
@@ -39,12 +40,10 @@ mod subscriber;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use config::MAINTENANCE_INTERVAL;
 use executor::contention::Contention;
 use futures::future::BoxFuture;
 use monitor::cancel::CancelRegistry;
@@ -53,11 +52,9 @@ pub use monitor::{audit, http};
 use notifications::Notifications;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
-use quorate_kvclient::{KvClient, Txn, runtime};
-use quorate_maintenance::backup::{
-    Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules,
-};
-use quorate_maintenance::consistency::{self, Checker};
+use quorate_kvclient::{KvClient, Txn};
+use quorate_maintenance::backup::{Backups, RestoreMarkers, Restores, Schedules};
+use quorate_maintenance::consistency::Checker;
 /// The first database.
 pub use quorate_planner::catalog::databases::MAIN as DATABASE;
 use quorate_planner::error::SqlError;
@@ -68,20 +65,18 @@ pub use quorate_replication as replication;
 use quorate_replication::slots::Slots;
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
-use quorate_services::schema::abandoned::Orphans;
 use quorate_services::schema::builds::Builds;
 pub use quorate_services::schema::catalog;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
 use quorate_services::schema::key_names::CatalogNames;
-use quorate_services::schema::training::Rests;
 use quorate_services::sequences::Sequences;
 use quorate_services::statistics::Analyzer;
 pub use quorate_services::subscriptions;
 use quorate_services::subscriptions::Subscriptions;
+use quorate_services::tasks::Tasks;
 use quorate_txn::clock::NodeClock;
 use shutdown::Stop;
-use tokio_util::task::AbortOnDropHandle;
 
 /// A node's gateway: the services that its sessions share.
 pub struct Gateway {
@@ -95,6 +90,7 @@ pub struct Gateway {
     pub builds: Arc<Builds>,
     /// Long-running work that operators can pause and cancel.
     pub jobs: Arc<Jobs>,
+    tasks: Tasks,
     /// Reserved sequence values.
     pub sequences: Arc<Sequences>,
     /// `LISTEN` and `NOTIFY`.
@@ -153,6 +149,7 @@ impl Gateway {
         let cancels = CancelRegistry::new(kv.sender().connector().this_node());
         let markers = RestoreMarkers::new(&kv, &builds);
         Arc::new(Self {
+            tasks: Tasks::new(&kv, &cluster, &jobs),
             notifications: Notifications::new(&kv),
             analyzer: Analyzer::new(&kv, &catalog, &planner),
             slots: Slots::new(&kv, &catalog, &cluster),
@@ -196,79 +193,6 @@ impl Gateway {
         self.schema.note_format_at_start(format);
     }
 
-    /// Cleans up after dead gateways and starts scheduled backups and checks, until the caller
-    /// holds the last reference to this gateway.
-    pub fn run_maintenance(self: Arc<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
-            let (mut sessions, mut scheduler) = (BTreeMap::new(), self.scheduler());
-            let (mut upgrading, mut checks) = (None, consistency::Schedule::default());
-            let _collecting =
-                AbortOnDropHandle::new(runtime::spawn(Self::collect_on(Arc::downgrade(&self))));
-            let _watching = AbortOnDropHandle::new(runtime::spawn(self.watch_slots()));
-            let supervising = runtime::spawn(subscriber::supervise(Arc::downgrade(&self)));
-            let _supervising = AbortOnDropHandle::new(supervising);
-            let training = runtime::spawn(Self::train_on(Arc::downgrade(&self.schema)));
-            let _training = AbortOnDropHandle::new(training);
-            while Arc::strong_count(&self) > 1 {
-                runtime::pause(MAINTENANCE_INTERVAL).await;
-                self.schema.check_abandoned(&mut orphans).await;
-                self.schema.check_dead_sessions(&mut sessions).await;
-                self.markers.check_dead_restores(&mut restores).await;
-                scheduler.check().await;
-                let catalog = self.catalog.current();
-                let interval = executor::system_duration(&catalog, "quorate.check_interval");
-                checks.look(&self.checker, &self.jobs, interval).await;
-                // Rebuilding an index takes long, and must not delay the other checks.
-                upgrading.take_if(|task: &mut tokio::task::JoinHandle<()>| task.is_finished());
-                let schema = self.schema.clone();
-                let cluster = self.cluster.clone();
-                upgrading.get_or_insert_with(|| {
-                    runtime::spawn(async move {
-                        // A lock call does not ask for the format, so the gateway learns it here.
-                        drop(cluster.has(quorate_proto::Feature::DatabaseLocks).await);
-                        if let Err(error) = schema.upgrade().await {
-                            tracing::debug!(%error, "earlier definitions are converted later");
-                        }
-                    })
-                });
-            }
-        })
-    }
-
-    /// Follows the replication slots. Until it has read them, the node collects no old versions.
-    pub fn watch_slots(&self) -> BoxFuture<'static, ()> {
-        Box::pin(Slots::watch(Arc::downgrade(&self.slots), |catalog| {
-            executor::system_duration(catalog, "quorate.max_slot_age")
-        }))
-    }
-
-    async fn train_on(schema: Weak<SchemaChanger>) {
-        let mut rests = Rests::new();
-        loop {
-            runtime::pause(MAINTENANCE_INTERVAL).await;
-            let Some(schema) = schema.upgrade() else { return };
-            schema.train_outgrown(&mut rests).await;
-        }
-    }
-
-    async fn collect_on(gateway: Weak<Self>) {
-        let mut searches_at = Duration::ZERO;
-        loop {
-            runtime::pause(MAINTENANCE_INTERVAL).await;
-            let Some(gateway) = gateway.upgrade() else { return };
-            let now = gateway.kv.clock().monotonic();
-            if gateway.schema.take_suspicion() {
-                searches_at = now;
-            }
-            match gateway.collect_garbage(now >= searches_at).await {
-                Ok(true) => searches_at = now + config::LEAK_SEARCH_INTERVAL,
-                Ok(false) => {}
-                Err(error) => tracing::debug!(%error, "dropped storage is freed later"),
-            }
-        }
-    }
-
     /// Clears the storage of dropped tables that no reader needs any more (rule I3). With
     /// `searches` it also searches for leaked storage, and returns whether that was possible.
     ///
@@ -276,10 +200,6 @@ impl Gateway {
     /// A range or a gateway does not answer; the next call continues.
     pub fn collect_garbage(&self, searches: bool) -> BoxFuture<'_, Result<bool, SqlError>> {
         Box::pin(self.schema.collect_garbage(&*self.markers, searches))
-    }
-
-    fn scheduler(&self) -> Scheduler {
-        Scheduler::new(&self.kv, &self.builds, &self.schedules, &self.backups)
     }
 
     /// Whether the cluster admits every client without authentication, with all rights.

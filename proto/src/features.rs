@@ -120,6 +120,9 @@ features! {
     BuiltFiles = 40, "log entries that carry a sorted file";
     SlicedEntries = 40, "large log entries that travel beside their message";
     PreparedTransactions = 41, "prepared transactions";
+    Claims = 42, "stored owners of background tasks";
+    RowExpiry = 42, "rows that expire";
+    ScheduledSql = 42, "the extension pg_cron";
 }
 
 /// The format of the first release.

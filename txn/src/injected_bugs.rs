@@ -245,6 +245,12 @@ pub enum Bug {
     SlotsUnheld,
     /// O6: a subscription's worker overwrites the progress without comparing it.
     ProgressUncompared,
+    /// J1: a task's commit does not validate its claim.
+    ClaimUnchecked,
+    /// J2: a task starts runs without recording their time.
+    RunsUnrecorded,
+    /// J3: a row is deleted without another look at its expiry.
+    ExpiryUnchecked,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

@@ -101,6 +101,10 @@ pub enum SystemClass {
     Subscriptions = 0x70,
     /// The anchors of prepared transactions, by their names (rule P18). They never have a row.
     PreparedTransactions = 0x74,
+    /// The owners of background tasks (rule J1).
+    Claims = 0x78,
+    /// The times up to which tasks have started their scheduled runs (rule J2).
+    Timetables = 0x7c,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.

@@ -120,6 +120,16 @@ const jobTable = (rows) => table(rows, [
   ["", jobControls, "controls"],
 ], "No index build, backup, restore or check has run recently.");
 
+const isTask = (job) => job.state === "active";
+
+const taskTable = (rows) => table(rows, [
+  ["Task", (task) => task.description],
+  ["Node", (task) => (task.node === null ? "all" : nodeName(task.node))],
+  ["Phase", (task) => task.phase],
+  ["Rows", (task) => count(task.rows || null), "number"],
+  ["Last error", (task) => task.error, "wide"],
+], "No node has reported a task.");
+
 const scheduleTable = (rows) => table(rows, [
   ["Schedule", (schedule) => schedule.name],
   ["Backup", (schedule) => clipped(schedule.backup), "code wide"],
@@ -147,10 +157,11 @@ export const jobs = {
   title: "Jobs and backups",
   reports: () => ({ jobs: {}, schedules: {} }),
   draw: (reports) => [
-    panel("Jobs", reports.jobs, jobTable),
+    panel("Jobs", reports.jobs, (rows) => jobTable(rows.filter((job) => !isTask(job)))),
     panel("Backups", reports.schedules, scheduleTable, form(showBackups,
       field("Location", { name: "url", required: "", size: 36, placeholder: "file:///backups" }),
       html("button", {}, "List backups"))),
+    panel("Background tasks", reports.jobs, (rows) => taskTable(rows.filter(isTask))),
   ],
 };
 

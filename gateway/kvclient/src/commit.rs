@@ -415,9 +415,10 @@ impl KvClient {
     /// As for [`Self::commit`].
     pub async fn commit_with_timestamp(
         self: Arc<Self>,
-        intent: Intent,
+        mut intent: Intent,
     ) -> Result<(Committed, Timestamp), SqlError> {
         let _waited_for = self.commits_waited_for.token();
+        intent.checks.extend(crate::claims::check(|| self.clock().now()));
         if self.large.is_large(&intent) {
             if intent.receipt.is_some() {
                 let message = "a large transaction has to commit in its own session";

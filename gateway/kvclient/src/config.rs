@@ -88,3 +88,10 @@ pub const TABLE_LOCK_YIELD: Duration = Duration::from_millis(100);
 pub const POLITE_ATTEMPT_MIN: Duration = Duration::from_millis(100);
 /// The same in later attempts, at most.
 pub const POLITE_ATTEMPT_MAX: Duration = Duration::from_secs(5);
+
+/// How often an internal transaction is attempted when it conflicts with others.
+pub const CONFLICT_ATTEMPTS_MAX: usize = 30;
+/// The longest pause between two such attempts. The first is 128 times shorter.
+pub const CONFLICT_PAUSE_MAX: Duration = Duration::from_millis(128);
+/// No such attempt begins later than this after the first conflict.
+pub const CONFLICT_DEADLINE: Duration = Duration::from_secs(120);

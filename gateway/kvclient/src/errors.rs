@@ -13,6 +13,7 @@ use super::KvClient;
 use super::locks::CutOff;
 use super::sender::Failure;
 use super::table_locks::is_lease_key;
+use crate::claims::{self, is_claim_key};
 
 /// A changed row, and its writer if known.
 #[derive(Debug, Clone)]
@@ -125,6 +126,10 @@ pub fn table_lock_lost() -> SqlError {
 pub fn conflict(kv: &KvClient, key: &[u8]) -> SqlError {
     match kv.describe(key) {
         _ if is_lease_key(key) => table_lock_lost(),
+        _ if is_claim_key(key) && claims::held().is_some() => SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "another node has taken over this task",
+        ),
         Some(names) => names.conflict(),
         None => SqlError::new(
             SqlState::SERIALIZATION_FAILURE,

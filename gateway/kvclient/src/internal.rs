@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_catalog::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_types::error::SqlError;
 
@@ -11,6 +12,21 @@ use super::{KvClient, Txn};
 const GARBAGE_KEYS: u64 = 2_000;
 
 impl Txn {
+    /// All rows of a span.
+    ///
+    /// # Errors
+    /// Any error of a read.
+    pub async fn scan_all(&self, span: Span) -> Result<Vec<(Bytes, Bytes)>, SqlError> {
+        let mut rows = Vec::new();
+        let mut left = Some(span);
+        while let Some(span) = left {
+            let page = self.scan(ScanRequest::all(span)).await?;
+            rows.extend(page.rows);
+            left = page.resume;
+        }
+        Ok(rows)
+    }
+
     /// Commits the buffered writes, if there are any, without a pin on the catalog.
     ///
     /// # Errors
@@ -47,9 +63,7 @@ pub async fn delete_all(kv: &Arc<KvClient>, span: Span) -> Result<(), SqlError> 
         for (key, _) in page.rows {
             txn.write(WriteOp::delete(key))?;
         }
-        if let Some(intent) = txn.intent() {
-            kv.clone().commit(intent).await?;
-        }
+        txn.commit_writes().await?;
     }
     Ok(())
 }

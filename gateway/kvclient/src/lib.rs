@@ -22,6 +22,7 @@
 //! * [`active_readers`]: the read timestamps in use.
 //! * [`statement_info`]: the session's description of a statement; [`costs`]: its costs.
 //! * [`tokens`]: commit tokens, by which clients look up outcomes.
+//! * [`claims`]: the owners of background tasks; [`retry`]: repeats internal transactions.
 //! * [`errors`]: the errors that clients receive.
 //! * [`runtime`]: tasks, timers and randomness; [`config`]: timeouts; [`testing`]: a cluster in
 //!   memory.
@@ -37,6 +38,8 @@ pub mod advisory_keys;
 pub mod buffer;
 mod certainty;
 pub mod changes;
+mod claim_rows;
+pub mod claims;
 mod clock_rounds;
 pub mod commit;
 pub mod config;
@@ -65,6 +68,7 @@ pub mod reads;
 mod reads_after_locks;
 mod record_gc;
 mod releases;
+pub mod retry;
 pub mod runtime;
 pub mod sender;
 pub mod snapshot;

@@ -27,8 +27,6 @@ use crate::{KvClient, Txn, runtime};
 const SETTLE_ONE_IN: u128 = 32;
 /// Ids that follow the clock are lower. Earlier releases draw theirs from 63 bits.
 const CLOCK_IDS_END: u64 = 1 << 52;
-/// How often an assignment is tried.
-const ATTEMPTS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
 struct Register {
@@ -108,27 +106,20 @@ impl Txn {
 
     /// The transaction's id, which is assigned on the first call.
     pub(crate) async fn id_for_sql(&self) -> SqlResult<u64> {
-        let mut attempts = 0;
-        loop {
-            if let Some(id) = self.assigned_id() {
-                return Ok(id);
-            }
-            attempts += 1;
-            match self.assign().await {
-                Ok(assigned) => {
-                    self.state.lock().assigned.get_or_insert(Box::new(assigned));
-                }
-                // An id whose entry has an unknown outcome is not used.
-                Err(error) if error.sqlstate.code().starts_with("40") => {
-                    if attempts == ATTEMPTS_MAX {
-                        let message =
-                            format!("could not assign a transaction id: {}", error.message);
-                        return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
-                    }
-                }
-                Err(error) => return Err(error),
-            }
+        if let Some(id) = self.assigned_id() {
+            return Ok(id);
         }
+        // An id whose entry has an unknown outcome is not used, so the caller has lost nothing.
+        let unused = |error: SqlError| match error.sqlstate.code().starts_with("40") {
+            true => {
+                let message = format!("could not assign a transaction id: {}", error.message);
+                SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+            }
+            false => error,
+        };
+        let assigned =
+            crate::retry::retrying(|| async { self.assign().await.map_err(unused) }).await?;
+        Ok(self.state.lock().assigned.get_or_insert(Box::new(assigned)).id)
     }
 
     /// Adds the token of the transaction's id, if it has one, to the writes that are committed.

@@ -6,7 +6,7 @@ use quorate_txn::config::MAX_CLOCK_OFFSET_MAX;
 
 // The catalog and schema changes
 
-/// How often an internal transaction is attempted when it conflicts with others.
+/// How often a change of the catalog, or a page of its rows, begins again after a conflict.
 pub const CONFLICT_ATTEMPTS_MAX: usize = 20;
 /// How long a catalog version permits commits after it was last read as the newest.
 pub const CATALOG_LEASE: Duration = Duration::from_secs(6);

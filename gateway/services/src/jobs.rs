@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use quorate_kvclient::{KvClient, runtime};
+use quorate_kvclient::{KvClient, claims, runtime};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::session::activity::IndexProgress;
 use quorate_planner::watchdog::Interrupt;
@@ -25,10 +25,10 @@ const PER_NODE: u64 = 1_000_000;
 /// The number of recent jobs that a node keeps; running ones are always kept.
 const REMEMBERED: usize = 100;
 
-type Job = Arc<watch::Sender<pb::Job>>;
+pub(crate) type Job = Arc<watch::Sender<pb::Job>>;
 
 tokio::task_local! {
-    static CURRENT: Job;
+    pub(crate) static CURRENT: Job;
     static INTERRUPT: Arc<dyn Interrupt>;
 }
 
@@ -103,8 +103,9 @@ pub async fn unless_canceled<T>(
     }
 }
 
-/// Makes work for another thread part of the current job, if there is one.
-pub(crate) fn carried<F: Future>(work: F) -> impl Future<Output = F::Output> {
+/// Makes work for another thread part of the current job, under the current claim.
+pub fn carried<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    let work = claims::under(claims::held(), work);
     match CURRENT.try_with(Arc::clone) {
         Ok(job) => futures::future::Either::Left(CURRENT.scope(job, work)),
         Err(_) => futures::future::Either::Right(work),
@@ -126,6 +127,8 @@ pub struct Jobs {
     cluster: Arc<Cluster>,
     /// Running and recent jobs, in the order of their start.
     known: Mutex<BTreeMap<u64, Job>>,
+    /// The background tasks that run here.
+    tasks: Mutex<Vec<Weak<watch::Sender<pb::Job>>>>,
     /// The running jobs that build an index.
     index_builds: Mutex<Vec<(Job, IndexProgress)>>,
 }
@@ -137,6 +140,7 @@ impl Jobs {
             kv: kv.clone(),
             cluster: cluster.clone(),
             known: Mutex::default(),
+            tasks: Mutex::default(),
             index_builds: Mutex::default(),
         })
     }
@@ -147,7 +151,19 @@ impl Jobs {
         if let Some(job) = jobs.values().find(|job| job.borrow().job_id == request.job_id) {
             set_state(job, request.wanted());
         }
-        jobs.values().map(|job| job.borrow().clone()).collect()
+        let tasks = Vec::from_iter(self.tasks.lock().iter().filter_map(Weak::upgrade));
+        let tasks = tasks.iter().filter(|_| request.tasks);
+        jobs.values().chain(tasks).map(|job| job.borrow().clone()).collect()
+    }
+
+    /// Lists a background task until the result is dropped.
+    pub(crate) fn add_task(&self, task: pb::Job) -> Job {
+        let began = self.kv.clock().physical().0;
+        let job = Arc::new(watch::Sender::new(pb::Job { began, is_task: true, ..task }));
+        let mut tasks = self.tasks.lock();
+        tasks.retain(|task| task.strong_count() > 0);
+        tasks.push(Arc::downgrade(&job));
+        job
     }
 
     fn begin(&self, job: pb::Job) -> Running {
@@ -204,7 +220,8 @@ impl Jobs {
         ended
     }
 
-    /// The jobs of all nodes that answer, the newest first.
+    /// The jobs of all nodes that answer, the newest first. The tasks follow. One that runs on
+    /// every node is listed once, or else for each node where it has failed.
     pub async fn list(&self, request: pb::JobsRequest) -> Result<Vec<pb::Job>, SqlError> {
         let sender = self.kv.sender();
         let ask = async |node| {
@@ -218,7 +235,9 @@ impl Jobs {
         let answers =
             futures::future::join_all(self.cluster.members().await?.into_iter().map(ask)).await;
         let mut jobs: Vec<pb::Job> = answers.into_iter().flatten().flatten().collect();
-        jobs.sort_by_key(|job| std::cmp::Reverse(job.began));
+        let task = |job: &pb::Job| job.is_task.then(|| (job.description.clone(), job.node_id == 0));
+        jobs.sort_by_key(|job| (task(job), std::cmp::Reverse(job.began)));
+        jobs.dedup_by(|job, before| job.node_id == 0 && job.description == before.description);
         Ok(jobs)
     }
 }

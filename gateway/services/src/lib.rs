@@ -2,6 +2,7 @@
 //!
 //! * [`cluster`]: requests about nodes, ranges and the cluster's format.
 //! * [`jobs`]: long-running work that operators can pause and cancel.
+//! * [`tasks`]: the duties that run in the background, and their owners.
 //! * [`bulk`]: the loop over existing rows that such work shares.
 //! * [`sequences`]: reserved sequence values.
 //! * [`schema`]: this gateway's copy of the catalog, and schema changes.
@@ -26,3 +27,4 @@ pub mod scram;
 pub mod sequences;
 pub mod statistics;
 pub mod subscriptions;
+pub mod tasks;

@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_kvclient::retry::retrying;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_proto::{Feature, Timestamp};
 use quorate_txn::injected_bugs::Bug;
@@ -26,10 +27,6 @@ use crate::cluster::Cluster;
 
 /// Another node takes over from a worker that has been silent for so long.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a change of a subscription is tried.
-const ATTEMPTS_MAX: u32 = 40;
-/// The pause before the second attempt. Later ones are multiples of it.
-const RETRY_PAUSE: Duration = Duration::from_millis(3);
 
 /// A password, which is never printed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,17 +189,10 @@ async fn get<T: DeserializeOwned>(txn: &dyn KvTxn, key: Bytes) -> SqlResult<Opti
 }
 
 /// The rows with a prefix, each with the rest of its key.
-async fn scan<T: DeserializeOwned>(txn: &dyn KvTxn, prefix: Bytes) -> SqlResult<Vec<(String, T)>> {
-    let mut left = Some(Span::of_prefix(prefix.clone()));
-    let mut found = Vec::new();
-    while let Some(span) = left {
-        let page = txn.scan(ScanRequest::all(span)).await?;
-        for (key, value) in &page.rows {
-            found.push((String::from_utf8_lossy(&key[prefix.len()..]).into(), decode(value)?));
-        }
-        left = page.resume;
-    }
-    Ok(found)
+async fn scan<T: DeserializeOwned>(txn: &Txn, prefix: Bytes) -> SqlResult<Vec<(String, T)>> {
+    let rows = txn.scan_all(Span::of_prefix(prefix.clone())).await?;
+    let name = |key: &Bytes| String::from_utf8_lossy(&key[prefix.len()..]).into();
+    rows.iter().map(|(key, value)| Ok((name(key), decode(value)?))).collect()
 }
 
 /// `42704`
@@ -270,7 +260,7 @@ impl Subscription {
         unfinished.for_each(|table| table.claim = claim);
     }
 
-    async fn read(txn: &dyn KvTxn, definition: Definition) -> SqlResult<Self> {
+    async fn read(txn: &Txn, definition: Definition) -> SqlResult<Self> {
         let key = |kind: Kind| kind.key(definition.id, "");
         let tables = scan(txn, key(Kind::Table)).await?.into_iter();
         let progress: Progress = get(txn, key(Kind::Progress)).await?.unwrap_or_default();
@@ -301,12 +291,12 @@ impl Subscription {
 }
 
 /// The definitions of all subscriptions at a transaction's snapshot.
-pub async fn definitions(txn: &dyn KvTxn) -> SqlResult<Vec<Definition>> {
+pub async fn definitions(txn: &Txn) -> SqlResult<Vec<Definition>> {
     let prefix = system_key(SystemClass::Subscriptions, &[Kind::Definition as u8]);
     Ok(scan(txn, prefix).await?.into_iter().map(|(_, definition)| definition).collect())
 }
 
-async fn all(txn: &dyn KvTxn) -> SqlResult<Vec<Subscription>> {
+async fn all(txn: &Txn) -> SqlResult<Vec<Subscription>> {
     let mut found = Vec::new();
     for definition in definitions(txn).await? {
         found.push(Subscription::read(txn, definition).await?);
@@ -315,7 +305,7 @@ async fn all(txn: &dyn KvTxn) -> SqlResult<Vec<Subscription>> {
 }
 
 /// The subscriptions for a backup, whose transaction has read the whole catalog.
-pub async fn saved(txn: &dyn KvTxn, catalog: &CatalogSnapshot) -> SqlResult<Vec<Saved>> {
+pub async fn saved(txn: &Txn, catalog: &CatalogSnapshot) -> SqlResult<Vec<Saved>> {
     // A restore finds a table by its name.
     let under_its_name = |(name, state): (QualifiedName, TableState)| match state.table {
         Some(id) => Some((catalog.table_by_id(id)?.name.without_database(), state)),
@@ -449,14 +439,7 @@ impl Subscriptions {
         named: (ObjectId, &str),
         edit: impl Fn(&mut Option<Subscription>) -> SqlResult<T> + Sync,
     ) -> SqlResult<T> {
-        for attempt in 1..ATTEMPTS_MAX {
-            match self.try_change(named, &edit).await {
-                Err(error) if error.sqlstate == SqlState::SERIALIZATION_FAILURE => {}
-                done => return done,
-            }
-            runtime::pause(RETRY_PAUSE * attempt).await;
-        }
-        self.try_change(named, &edit).await
+        retrying(|| self.try_change(named, &edit)).await
     }
 
     /// Stores a subscription of a backup, unless its name is taken. It is disabled, because the

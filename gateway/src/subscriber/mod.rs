@@ -13,10 +13,11 @@ mod copy;
 mod worker;
 
 use std::collections::BTreeMap;
-use std::sync::Weak;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kvclient::runtime;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlResult;
 use quorate_services::subscriptions::{self, Definition, Subscription};
 use tokio_util::task::AbortOnDropHandle;
@@ -45,32 +46,27 @@ async fn claim(gateway: &Gateway, seen: &Definition) -> SqlResult<Option<Subscri
     gateway.subscriptions.change((seen.database, &seen.name), take).await
 }
 
-/// Starts the workers that are missing, until the gateway is gone or stops.
-pub(crate) async fn supervise(gateway: Weak<Gateway>) {
-    let mut workers = BTreeMap::<_, AbortOnDropHandle<()>>::new();
-    while let Some(gateway) = gateway.upgrade().filter(|gateway| !gateway.stop.has_begun()) {
-        let subscriptions = gateway.subscriptions.clone();
-        let all = subscriptions.survey().await.unwrap_or_default();
-        workers.retain(|_, task| !task.is_finished());
-        for (definition, status) in &all {
-            if status.live_worker(gateway.kv().clock().now()).is_some() {
-                continue;
-            }
-            workers.remove(&definition.id);
-            if !definition.is_enabled {
-                continue;
-            }
-            match claim(&gateway, definition).await {
-                Ok(None) => {}
-                Ok(Some(claimed)) => {
-                    let task = runtime::spawn(Worker::new(&gateway, claimed).run());
-                    workers.insert(definition.id, AbortOnDropHandle::new(task));
-                }
-                Err(error) => tracing::debug!(%error, "a subscription is claimed later"),
-            }
+/// The workers of this node.
+pub(crate) type Workers = BTreeMap<ObjectId, AbortOnDropHandle<()>>;
+
+/// Waits a while or for a change, and starts the workers that are missing.
+pub(crate) async fn supervise(gateway: &Arc<Gateway>, workers: &mut Workers) -> SqlResult<()> {
+    let subscriptions = &gateway.subscriptions;
+    let has_any = !subscriptions.seen().is_empty();
+    let interval = if has_any { SURVEY_INTERVAL } else { MAINTENANCE_INTERVAL };
+    runtime::within(interval, subscriptions.changed.notified()).await;
+    workers.retain(|_, task| !task.is_finished() && !gateway.stop.has_begun());
+    for (definition, status) in subscriptions.survey().await? {
+        if gateway.stop.has_begun() || status.live_worker(gateway.kv().clock().now()).is_some() {
+            continue;
         }
-        drop(gateway);
-        let interval = if all.is_empty() { MAINTENANCE_INTERVAL } else { SURVEY_INTERVAL };
-        runtime::within(interval, subscriptions.changed.notified()).await;
+        workers.remove(&definition.id);
+        if definition.is_enabled
+            && let Some(claimed) = claim(gateway, &definition).await?
+        {
+            let task = runtime::spawn(Worker::new(gateway, claimed).run());
+            workers.insert(definition.id, AbortOnDropHandle::new(task));
+        }
     }
+    Ok(())
 }

@@ -10,7 +10,7 @@ use quorate_backup_store as store;
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use quorate_kvclient::{Txn, runtime};
-use quorate_maintenance::backup::Scheduler;
+use quorate_maintenance::backup::HeldHistory;
 use quorate_maintenance::backup::markers::{DeadRestores, RestoreMarker};
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
@@ -336,10 +336,16 @@ async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
     };
     from.ok(&create("s")).await;
     assert_eq!(from.refused(&create("s")).await.sqlstate, SqlState::DUPLICATE_OBJECT);
-    let (mut one, mut two) = (from.gateway.scheduler(), from.gateway.scheduler());
-    let look = async |one: &mut Scheduler, two: &mut Scheduler, backups: usize| {
-        one.check().await;
-        two.check().await;
+    let mut held = HeldHistory::new();
+    let mut look = async |backups: usize| {
+        for _ in 0..2 {
+            from.gateway
+                .backups
+                .start_due(&from.gateway.builds, &mut <_>::default())
+                .await
+                .unwrap();
+        }
+        from.gateway.backups.hold_history(&mut held).await.unwrap();
         let shown = "SHOW SCHEDULES";
         while from.ok(shown).await[0].contains("running") {
             runtime::pause(Duration::from_millis(1)).await;
@@ -351,21 +357,21 @@ async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
         };
         assert_eq!(made, backups, "{:?}", from.ok(shown).await);
     };
-    look(&mut one, &mut two, 0).await;
+    look(0).await;
     from.physical.advance(Duration::from_secs(3600));
-    look(&mut one, &mut two, 1).await;
+    look(1).await;
     from.ok("INSERT INTO t VALUES (2)").await;
-    look(&mut one, &mut two, 1).await;
+    look(1).await;
     let oldest = from.gateway.kv().running.oldest();
     assert!(oldest.is_some(), "what comes after the last backup is kept");
     from.ok("PAUSE SCHEDULE s").await;
     from.physical.advance(Duration::from_secs(3600));
-    look(&mut one, &mut two, 1).await;
+    look(1).await;
     assert_eq!(from.gateway.kv().running.oldest(), None);
     from.ok("RESUME SCHEDULE s").await;
-    look(&mut one, &mut two, 1).await;
+    look(1).await;
     from.physical.advance(Duration::from_secs(3600));
-    look(&mut one, &mut two, 2).await;
+    look(2).await;
     // In another cluster the schedule stays paused until an operator resumes it.
     let to = cluster();
     to.physical.advance(Duration::from_secs(3 * 3600));
@@ -562,12 +568,12 @@ async fn a_restore_that_died_is_given_up() {
         }
     };
     idle().await;
-    to.gateway.markers.check_dead_restores(&mut dead).await;
+    to.gateway.markers.check_dead_restores(&mut dead).await.unwrap();
     idle().await;
     assert_eq!(to.keys_of(id).await, 2, "somebody may carry it out");
     for (rows, restores) in [(0, 1), (0, 1), (0, 0)] {
         to.physical.advance(Duration::from_secs(70));
-        to.gateway.markers.check_dead_restores(&mut dead).await;
+        to.gateway.markers.check_dead_restores(&mut dead).await.unwrap();
         idle().await;
         let left = to.gateway.markers.list().await.unwrap().len();
         assert_eq!((to.keys_of(id).await, left), (rows, restores));

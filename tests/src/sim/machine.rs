@@ -4,21 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use quorate_gateway::Gateway;
-use quorate_gateway::session::guests;
-use quorate_planner::kv::Span;
+use quorate_gateway::duties::Duties;
 use quorate_planner::program::ProgramEngine;
-use quorate_proto::{Placements, Timestamp, pb};
+use quorate_proto::Timestamp;
 use quorate_shard::disk::{Reserve, SetSpace};
-use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
-use quorate_shard::node::{GatewayHook, MemoryDisk, Network, Node, Start, Storage};
+use quorate_shard::node::{MemoryDisk, Network, Node, Start, Storage};
 use quorate_txn::config::SAFE_POINT_LAG;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use tokio::task::JoinHandle;
 
 use super::clock::SimClock;
 use super::disk::{self, Habits, Life};
@@ -34,72 +30,6 @@ const DRAINED_MAX_MS: u64 = 200;
 
 /// How often the simulator checks whether a node on an older copy was admitted.
 const LOOK_AT_COPY_EVERY: Duration = Duration::from_millis(10);
-
-/// The node's way to its gateway.
-struct Hook(Arc<Gateway>, Arc<guests::Guests>);
-
-#[async_trait]
-impl GatewayHook for Hook {
-    async fn barrier(&self, catalog_version: u64) -> u64 {
-        match self.0.catalog().barrier(catalog_version).await {
-            Ok(version) => version,
-            Err(_) => self.0.catalog().current().version(),
-        }
-    }
-
-    async fn read_catalog(&self) {
-        self.0.catalog().read_or_outwait().await;
-    }
-
-    fn adopt_delta(&self, delta: &pb::CatalogDelta) {
-        self.0.catalog().adopt_delta(delta);
-    }
-
-    fn building_tables(&self) -> Vec<u64> {
-        self.0.builds.tables().into_iter().map(|table| table.0).collect()
-    }
-
-    async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
-        self.0.kv().answer_table_locks(request).await
-    }
-
-    async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
-        self.1.run(request).await
-    }
-
-    fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
-        self.0.kv().table_locks.list(waiting_only)
-    }
-
-    async fn finish_recovery(&self, spans: Vec<KeySpan>) -> Result<(), String> {
-        let spans = Vec::from_iter(spans.into_iter().map(|span| Span::new(span.start, span.end)));
-        self.0.finish_recovery(&spans).await.map_err(|error| error.to_string())
-    }
-
-    fn advisory_locks(&self) -> Vec<pb::ClaimedLocks> {
-        self.0.kv().report_advisory_locks()
-    }
-
-    fn oldest_read(&self) -> Option<Timestamp> {
-        self.0.oldest_read()
-    }
-
-    fn stream_hold(&self) -> Option<quorate_shard::range::StreamHold> {
-        let seen = self.0.slots.seen();
-        let has_slots = seen.slots.iter().any(|slot| !slot.is_lost);
-        Some(quorate_shard::range::StreamHold { oldest: seen.oldest, has_slots })
-    }
-
-    fn placements(&self) -> Option<Arc<Placements>> {
-        self.0.catalog().placements()
-    }
-
-    fn gc_windows(&self) -> Option<Vec<(KeySpan, Duration)>> {
-        let windows = self.0.catalog().gc_windows()?;
-        let said = |(span, window): (Span, Duration)| (KeySpan::new(span.start, span.end), window);
-        Some(windows.into_iter().map(said).collect())
-    }
-}
 
 /// A node that serves.
 #[derive(Clone)]
@@ -304,16 +234,10 @@ impl Machine {
         };
         // Longer than the ranges' GC window: the ranges themselves must refuse reads of collected
         // versions (rule R4).
-        let (connector, clock, cluster) = (node.connector(), node.clock(), node.cluster_id());
-        let gateway = Gateway::new(connector, clock, cluster, SAFE_POINT_LAG);
+        let gateway = quorate_wiring::attach_gateway(&node, SAFE_POINT_LAG);
         gateway.kv().large.set_limits(self.habits.limits);
         gateway.kv().followers.ask_for(self.habits.follower_read_age);
-        gateway.kv().table_locks.wait_for_earlier_commits(node.earlier_calls_live_for());
-        node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
-        let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
-        let fences = runtime::spawn(gateway.schema.barrier().clone().fence_silent_nodes());
-        let copies = runtime::spawn(gateway.schema.clone().keep_copies());
-        let slots = runtime::spawn(gateway.watch_slots());
+        let duties = Duties::start(&gateway);
         let up = Up { life: life.clone(), node: node.clone(), gateway, format_max };
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));
@@ -338,10 +262,7 @@ impl Machine {
             _ => {}
         }
         self.state.lock().up = None;
-        fresh.abort();
-        fences.abort();
-        copies.abort();
-        slots.abort();
+        drop(duties);
         node.kill().await;
     }
 

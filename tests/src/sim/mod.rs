@@ -46,6 +46,7 @@ mod missed_fences;
 pub mod moves;
 pub mod net;
 pub mod options;
+mod owners;
 pub mod past;
 pub mod plants;
 pub mod process;

@@ -24,8 +24,6 @@ pub type Clients = &'static [&'static [(Kind, u32)]];
 const PAUSE_MAX_MS: u64 = 100;
 /// How long a client waits before it leaves. Faults can hold up locks and schema changes.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How often a gateway looks for the schema changes of dead ones.
-const CLEAN_UP_INTERVAL_MS: u64 = 2_000;
 const LEVELS: [Isolation; 3] =
     [Isolation::ReadCommitted, Isolation::RepeatableRead, Isolation::Serializable];
 
@@ -66,17 +64,6 @@ impl Moves {
             let level = self.level.unwrap_or(LEVELS[rng.random_range(0..LEVELS.len())]);
             let Some(up) = self.bank.up_from(rng.random()) else { continue };
             self.send(&up, self.workload.draw(kinds, level, &mut rng)).await;
-        }
-    }
-
-    /// Lets the gateway of a machine roll back abandoned schema changes, until the bank stops.
-    pub async fn clean_up(self: Arc<Self>, machine: u64) {
-        let mut orphans = Default::default();
-        while !self.bank.stopped() {
-            self.bank.pause(CLEAN_UP_INTERVAL_MS).await;
-            let Some(up) = self.bank.up_from(machine) else { continue };
-            let check = up.gateway.schema.check_abandoned(&mut orphans);
-            runtime::unless(up.life.over.cancelled(), runtime::within(PATIENCE, check)).await;
         }
     }
 

@@ -396,6 +396,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
     .into_iter()
     .chain(of_moves())
     .chain(of_feeds())
+    .chain(of_tasks())
     .chain(of_readers())
     .chain(of_jobs())
     .chain(of_local_trouble())
@@ -495,6 +496,17 @@ fn of_feeds() -> [Plant; 5] {
             Scenario::new(&[Transfers, super::scenario::Workload::Subscribers], &[Pause, MoveLead]),
         ),
     ]
+}
+
+/// The plants that the workloads of background tasks find.
+fn of_tasks() -> [Plant; 1] {
+    use super::scenario::Workload::Owners;
+    [plant(
+        "claim-unchecked",
+        "J1",
+        &[Bug::ClaimUnchecked],
+        Scenario::new(&[Owners], &[Pause, CrashNow]),
+    )]
 }
 
 /// The plants that readers with certain snapshots find.

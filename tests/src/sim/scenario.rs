@@ -58,6 +58,8 @@ pub enum Workload {
     Feeds,
     /// Workers take a subscription from each other.
     Subscribers,
+    /// Owners that take a task from each other.
+    Owners,
     /// The disks are small, and a client fills and frees them.
     Hoards,
 }
@@ -362,6 +364,7 @@ impl Scenario {
             (Workload::Readers, seed.is_multiple_of(4)),
             (Workload::Feeds, seed % 5 == 2),
             (Workload::Subscribers, seed % 10 == 4),
+            (Workload::Owners, seed % 10 == 6),
         ]);
         let stresses = chosen([
             (Stress::Splits, seed % 8 == 5 || seed % 4 == 2),

@@ -107,6 +107,7 @@ impl Load {
             Workload::Subscribers => {
                 spawn(2, || super::subscribers::work(bank.clone(), rng.random()))
             }
+            Workload::Owners => spawn(2, || super::owners::work(bank.clone(), rng.random())),
             Workload::Hoards => spawn(1, || super::hoards::work(bank.clone(), rng.random())),
             Workload::Drops => spawn(1, || bank.clone().drop_on(rng.random())),
             Workload::Migrations => {
@@ -121,12 +122,10 @@ impl Load {
                 migrations::ROLES.map(start).into()
             }
             Workload::Moves(clients) => {
-                let machines = 0..self.scenario.machines as u64;
                 let work = |kinds: &&'static [_]| {
                     runtime::spawn(self.moves.clone().work(kinds, rng.random()))
                 };
-                let clean_up = |machine| runtime::spawn(self.moves.clone().clean_up(machine));
-                clients.iter().map(work).chain(machines.map(clean_up)).collect()
+                clients.iter().map(work).collect()
             }
             Workload::Tenants => tenants::start(first, bank, rng).await?,
             Workload::References => references::start(first, bank, rng).await?,

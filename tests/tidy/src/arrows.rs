@@ -208,6 +208,7 @@ const GATEWAY_LAYERS: &[&str] = &[
     "scram",
     "cluster",
     "jobs",
+    "tasks",
     "sequences",
     "schema",
     "statistics",
@@ -219,6 +220,7 @@ const GATEWAY_LAYERS: &[&str] = &[
     "executor",
     "session",
     "subscriber",
+    "duties",
     "recovery",
     "pg",
 ];

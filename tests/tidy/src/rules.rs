@@ -10,7 +10,7 @@ use crate::{Allowed, Finding, Source};
 pub const RULES_PATH: &str = "docs/protocol.md";
 
 /// Letters of the rules that are built, with the first and the last number of each.
-const RULES: [(char, usize, usize); 19] = [
+const RULES: [(char, usize, usize); 20] = [
     ('T', 1, 4),
     ('L', 1, 9),
     ('P', 1, 20),
@@ -29,6 +29,7 @@ const RULES: [(char, usize, usize); 19] = [
     ('U', 1, 1),
     ('Z', 1, 3),
     ('O', 1, 7),
+    ('J', 1, 1),
     ('X', 1, 3),
 ];
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
-use quorate_catalog::kv::{KvTxn as _, ScanRequest, Span};
+use quorate_catalog::kv::Span;
 use quorate_proto::pb;
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 use quorate_txn::injected_bugs::Bug;
@@ -46,15 +46,12 @@ impl KvClient {
     /// # Errors
     /// The leases cannot be read or revoked.
     pub async fn learn_table_locks(self: &Arc<Self>) -> SqlResult<()> {
-        let (txn, mut leases) = (Txn::begin(self.clone(), true), Vec::new());
-        let mut left = Some(Span::of_prefix(system_prefix(SystemClass::LockLeases)));
-        while let Some(span) = left.filter(|_| !Bug::OwnersUnasked.is_injected()) {
-            let page = txn.scan(ScanRequest::all(span)).await?;
-            leases.extend(page.rows.into_iter().map(|(lease, _)| lease));
-            left = page.resume;
-        }
+        let all = Span::of_prefix(system_prefix(SystemClass::LockLeases));
+        let rows = Txn::begin(self.clone(), true).scan_all(all).await?;
+        let leases =
+            rows.iter().map(|(lease, _)| lease).filter(|_| !Bug::OwnersUnasked.is_injected());
         let current = self.table_locks.leases.current();
-        let others = leases.iter().filter(|lease| Some(*lease) != current.as_ref());
+        let others = leases.filter(|lease| Some(*lease) != current.as_ref());
         for lists in try_join_all(others.map(|lease| self.locks_under(lease))).await? {
             lists.iter().for_each(|list| self.table_locks.note(list));
         }

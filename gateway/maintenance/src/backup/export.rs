@@ -10,6 +10,7 @@ use futures::{FutureExt as _, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use quorate_kvclient::changes::{Changes, Past};
 use quorate_kvclient::errors::{check_own_clock, too_old};
+use quorate_kvclient::retry::retrying;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn, runtime, tokens};
 use quorate_planner::catalog::TableDef;
@@ -42,9 +43,6 @@ use super::{PARALLEL, Summary, Wanted, store};
 const PAGE_WORK_MAX: Duration = Duration::from_secs(1);
 /// The number of files between two partial manifests.
 const NOTED_EVERY: usize = 32;
-
-/// How often a page is requested while this gateway's catalog keeps changing.
-const ATTEMPTS_MAX: usize = 5;
 
 /// The approximate share of a machine's cores that a backup uses.
 const SHARE: f64 = 0.2;
@@ -113,11 +111,11 @@ struct Run {
 
 /// Makes and lists backups.
 pub struct Backups {
-    kv: Arc<KvClient>,
+    pub(super) kv: Arc<KvClient>,
     catalog: Arc<CatalogStore>,
     cluster: Arc<Cluster>,
     jobs: Arc<Jobs>,
-    schedules: Arc<Schedules>,
+    pub(super) schedules: Arc<Schedules>,
     /// The timestamp of the newest backup that was made here or by a schedule.
     pub newest: AtomicU64,
     /// The number of backups that have failed here.
@@ -519,19 +517,8 @@ impl Export {
     /// Reads a page of rows. Retries if a schema change comes between the reads of the two catalogs
     /// that are compared.
     async fn page(&self, span: Span, after: Timestamp) -> Result<Changes, SqlError> {
-        let mut attempt = 1;
-        loop {
-            let past = Past { changes_after: after, history_after: self.history_after };
-            match self.txn.changes(span.clone(), past).await {
-                Err(error)
-                    if error.sqlstate == SqlState::SERIALIZATION_FAILURE
-                        && attempt < ATTEMPTS_MAX =>
-                {
-                    attempt += 1;
-                }
-                other => return other.map_err(too_late),
-            }
-        }
+        let past = Past { changes_after: after, history_after: self.history_after };
+        retrying(|| self.txn.changes(span.clone(), past)).await.map_err(too_late)
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
+use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::{KvClient, Txn, runtime, tokens};
 use quorate_planner::catalog::references::new_oids::NewOids;
 use quorate_planner::catalog::references::renumbering::Renumbering;
@@ -34,12 +35,10 @@ use super::schedules::Schedules;
 use super::selection::select;
 use super::store::{self, Store};
 use super::table_load::TableLoad;
-use super::{PARALLEL, Summary, is_retryable};
+use super::{PARALLEL, Summary};
 
 /// The most tokens of a transaction.
 const TXN_ROWS: usize = 2_000;
-/// How often a transaction is attempted when it conflicts with others.
-pub(super) const ATTEMPTS_MAX: usize = 20;
 
 /// The state that the parts of a restore share.
 pub(super) struct Import {
@@ -368,19 +367,16 @@ impl Import {
         let rows: Vec<_> = rows.filter(|(_, value)| tokens::is_kept(value, now)).collect();
         for rows in rows.chunks(TXN_ROWS) {
             let keys: Vec<Bytes> = rows.iter().map(|(key, _)| with_prefix(&prefix, key)).collect();
-            let mut attempt = 1;
-            loop {
+            retrying_idempotent(|| async {
                 let txn = Txn::begin(self.restores.kv.clone(), true);
                 let known = txn.get(keys.clone()).await?;
                 let new = keys.iter().zip(rows).zip(known).filter(|(_, known)| known.is_none());
                 for ((key, (_, value)), _) in new {
                     txn.write(WriteOp::put(key.clone(), value.clone()))?;
                 }
-                match txn.commit_writes().await {
-                    Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
-                    done => break done?,
-                }
-            }
+                txn.commit_writes().await
+            })
+            .await?;
         }
         Ok(())
     }

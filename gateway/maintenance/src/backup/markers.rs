@@ -20,11 +20,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::internal::delete_all;
-use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_services::schema::builds::{BuildGuard, Builds};
 use quorate_services::schema::garbage::Restores;
 use quorate_txn::keys::{self, SystemClass};
@@ -149,29 +148,23 @@ impl RestoreMarkers {
         }
     }
 
-    /// Checks once for dead restores, and gives them up in the background: first the marker is
-    /// flagged and the data deleted; once no late commit can arrive, the data is deleted again, and
-    /// then the marker.
-    pub async fn check_dead_restores(self: &Arc<Self>, dead: &mut DeadRestores) {
-        let Ok(restores) = self.list().await else { return };
+    /// Checks once for dead restores, and gives them up: first the marker is flagged and the data
+    /// deleted; once no late commit can arrive, the data is deleted again, and then the marker.
+    pub async fn check_dead_restores(&self, dead: &mut DeadRestores) -> Result<(), SqlError> {
+        let restores = self.list().await?;
         dead.retain(|marker, _| restores.contains(marker));
         let now = self.kv.clock().monotonic();
+        let mut outcome = Ok(());
         for marker in restores {
             let since = dead.entry(marker).or_insert(now);
             let too_early = marker.given_up > 0 && now.saturating_sub(*since) < LATE_COMMIT_WINDOW;
-            if too_early || !self.builds.is_abandoned(ObjectId(marker.first), since).await {
-                continue;
+            if !too_early && self.builds.is_abandoned(ObjectId(marker.first), since).await {
+                // Other gateways now see that the clean-up is in progress.
+                let _building = self.builds.begin(ObjectId(marker.first));
+                outcome = outcome.and(self.give_up(marker).await);
             }
-            let markers = self.clone();
-            // Other gateways now see that the clean-up is in progress.
-            let building = self.builds.begin(ObjectId(marker.first));
-            runtime::spawn(async move {
-                let _building = building;
-                if let Err(error) = markers.give_up(marker).await {
-                    tracing::warn!(%error, "a restore that died could not be taken back yet");
-                }
-            });
         }
+        outcome
     }
 
     /// The markers of all running and dead restores.
@@ -179,14 +172,9 @@ impl RestoreMarkers {
         let txn = Txn::begin(self.kv.clone(), true);
         let mut found = Vec::new();
         for legacy in [true, false] {
-            let first = keys::system_prefix(class(legacy));
-            let mut left = Some(Span::new(first.clone(), keys::prefix_end(&first)));
-            while let Some(span) = left {
-                let page = txn.scan(ScanRequest::all(span)).await?;
-                left = page.resume;
-                for (_, value) in &page.rows {
-                    found.push(decode(value, legacy)?);
-                }
+            let all = Span::of_prefix(keys::system_prefix(class(legacy)));
+            for (_, value) in txn.scan_all(all).await? {
+                found.push(decode(&value, legacy)?);
             }
         }
         Ok(found)

@@ -65,10 +65,9 @@ pub use left_keys::LeftKey;
 use manifest::Kind;
 pub use markers::{DeadRestores, RestoreMarkers};
 use quorate_backup_store::{self as store, files, sealed};
-use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 pub use retention::Retention;
-pub use scheduler::Scheduler;
+pub use scheduler::{DeadBackups, HeldHistory};
 pub use schedules::{Schedule, Schedules, missing};
 
 /// The number of ranges or files processed concurrently; each needs memory for one file.
@@ -104,10 +103,4 @@ pub struct Summary {
 /// one, because an increment cannot record lost writes (rule U1).
 pub fn recovery_key() -> bytes::Bytes {
     quorate_txn::keys::system_prefix(quorate_txn::keys::SystemClass::Recoveries)
-}
-
-/// Whether a retry may succeed.
-fn is_retryable(error: &SqlError) -> bool {
-    [SqlState::SERIALIZATION_FAILURE, SqlState::STATEMENT_COMPLETION_UNKNOWN]
-        .contains(&error.sqlstate)
 }

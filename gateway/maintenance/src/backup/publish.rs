@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
+use quorate_kvclient::retry::retrying_idempotent;
 use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::catalog::store::codec;
 use quorate_planner::catalog::store::entry_writes::as_entries;
@@ -11,11 +12,10 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 use quorate_planner::names::QualifiedName;
 use quorate_proto::Feature;
-use quorate_services::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
+use quorate_services::config::ANNOUNCE_TIMEOUT;
 use quorate_services::schema::reading::{check_writes, read};
 
 use super::import::Restores;
-use super::is_retryable;
 use super::markers::RestoreMarker;
 
 /// Fails if the name of a table or of one of its indexes is taken.
@@ -49,21 +49,9 @@ impl Restores {
         others: Definitions,
     ) -> Result<Option<SqlError>, SqlError> {
         self.markers.check(&marker).await?;
-        let mut last = None;
-        for _ in 0..CONFLICT_ATTEMPTS_MAX {
-            match self.try_reveal(&marker, &tables, &others).await {
-                Ok(version) => {
-                    return Ok(self
-                        .schema
-                        .announce(Some(version), Vec::new(), ANNOUNCE_TIMEOUT)
-                        .await);
-                }
-                // The next attempt sees whether this one was committed.
-                Err(error) if is_retryable(&error) => last = Some(error),
-                Err(error) => return Err(error),
-            }
-        }
-        Err(last.unwrap_or_else(|| SqlError::internal("no attempt at the end of a restore")))
+        // An attempt sees whether an earlier one was committed.
+        let version = retrying_idempotent(|| self.try_reveal(&marker, &tables, &others)).await?;
+        Ok(self.schema.announce(Some(version), Vec::new(), ANNOUNCE_TIMEOUT).await)
     }
 
     async fn try_reveal(

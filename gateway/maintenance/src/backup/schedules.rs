@@ -1,5 +1,5 @@
-//! Backup schedules. Each schedule is a row of the system keyspace. All gateways check them, and
-//! the first one that finds a backup due runs it.
+//! Backup schedules. Each schedule is a row of the system keyspace. The owner of a task checks
+//! them, and runs the backups that are due. So does every gateway of a release before 0.11.0.
 //!
 //! # Invariants
 //! * *A schedule runs one backup at a time.* A gateway records the start in the row, in a
@@ -10,11 +10,14 @@
 //!   last backup until the next one exists, so no later version is garbage-collected.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_proto::{Feature, Timestamp};
 use quorate_services::cluster::Cluster;
@@ -22,10 +25,7 @@ use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use super::crontab::{self, next_time};
-use super::{Retention, Wanted, is_retryable, store};
-
-/// How often an update of a schedule is attempted when it conflicts with others.
-const ATTEMPTS_MAX: usize = 20;
+use super::{Retention, Wanted, store};
 
 /// A schedule, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,18 +133,9 @@ impl Schedules {
     /// # Errors
     /// The schedules cannot be read.
     pub async fn list(&self) -> Result<Vec<Schedule>, SqlError> {
-        let first = keys::system_prefix(SystemClass::Schedules);
-        let txn = Txn::begin(self.kv.clone(), true);
-        let mut left = Some(Span::new(first.clone(), keys::prefix_end(&first)));
-        let mut found = Vec::new();
-        while let Some(span) = left {
-            let page = txn.scan(ScanRequest::all(span)).await?;
-            left = page.resume;
-            for (_, value) in &page.rows {
-                found.push(decode(value)?);
-            }
-        }
-        Ok(found)
+        let all = Span::of_prefix(keys::system_prefix(SystemClass::Schedules));
+        let rows = Txn::begin(self.kv.clone(), true).scan_all(all).await?;
+        rows.iter().map(|(_, value)| decode(value)).collect()
     }
 
     /// Creates a schedule. Returns whether the name was free, and warnings for the client.
@@ -174,14 +165,10 @@ impl Schedules {
         let now = self.kv.clock().now();
         schedule.id = self.cluster.allocate_ids(1).await?;
         (schedule.since, schedule.full_since) = (now, now);
-        let name = schedule.name.clone();
-        let mut made = false;
-        self.change_schedule(&name, |stored| {
-            made = stored.is_none();
-            Ok(if made { Some(schedule.clone()) } else { stored })
+        self.change(&schedule.name, |stored| {
+            Ok(stored.get_or_insert_with(|| schedule.clone()).id == schedule.id)
         })
-        .await?;
-        Ok(made)
+        .await
     }
 
     /// Restores a schedule from a backup, unless its name is taken. The schedule is paused, because
@@ -199,13 +186,9 @@ impl Schedules {
     /// # Errors
     /// The change cannot be stored.
     pub async fn remove(&self, name: &str) -> Result<bool, SqlError> {
-        let mut found = false;
-        self.change_schedule(name, |stored| {
-            found = stored.is_some();
-            Ok(None)
-        })
-        .await?;
-        Ok(found)
+        let found = AtomicBool::new(false);
+        self.change(name, |stored| Ok(found.fetch_or(stored.take().is_some(), Relaxed))).await?;
+        Ok(found.into_inner())
     }
 
     /// Pauses a schedule, or resumes it with its next time after now.
@@ -214,35 +197,34 @@ impl Schedules {
     /// `42704` if there is none of that name.
     pub async fn set_paused(&self, name: &str, paused: bool) -> Result<(), SqlError> {
         let now = self.kv.clock().now();
-        self.change_schedule(name, |stored| {
-            let stored = stored.ok_or_else(|| missing(name))?;
-            let since = if stored.paused && !paused { now } else { stored.since };
-            Ok(Some(Schedule { paused, since, ..stored }))
+        self.change(name, |stored| {
+            let stored = stored.as_mut().ok_or_else(|| missing(name))?;
+            if std::mem::replace(&mut stored.paused, paused) && !paused {
+                stored.since = now;
+            }
+            Ok(())
         })
         .await
     }
 
-    /// Updates the row of a schedule, with retries on conflicts.
-    async fn change_schedule(
+    /// Stores a schedule as `edit` leaves it. `edit` may run again, also on its own result.
+    async fn change<T>(
         &self,
         name: &str,
-        mut change: impl FnMut(Option<Schedule>) -> Result<Option<Schedule>, SqlError>,
-    ) -> Result<(), SqlError> {
-        let mut attempt = 1;
-        loop {
+        edit: impl Fn(&mut Option<Schedule>) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        retrying_idempotent(|| async {
             let txn = Txn::begin(self.kv.clone(), true);
             let stored = txn.get(vec![key(name)]).await?.pop().flatten();
-            let stored = stored.map(|value| decode(&value)).transpose()?;
-            match (change(stored.clone())?, stored) {
-                (new, stored) if new == stored => return Ok(()),
-                (Some(new), _) => txn.write(new.put()?)?,
-                (None, _) => txn.write(WriteOp::delete(key(name)))?,
+            let old = stored.map(|value| decode(&value)).transpose()?;
+            let mut new = old.clone();
+            let result = edit(&mut new)?;
+            if new != old {
+                txn.write(new.map_or_else(|| Ok(WriteOp::delete(key(name))), |new| new.put())?)?;
             }
-            match txn.commit_writes().await {
-                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
-                done => return done,
-            }
-        }
+            txn.commit_writes().await.map(|()| result)
+        })
+        .await
     }
 
     /// Records the start of a backup. Returns `false` if another gateway was first.
@@ -251,15 +233,11 @@ impl Schedules {
         seen: &Schedule,
         now: Timestamp,
     ) -> Result<bool, SqlError> {
-        let mut first = false;
-        self.change_schedule(&seen.name, |stored| {
-            first = stored.as_ref() == Some(seen);
-            let begun =
-                |stored| if first { Schedule { running: Some(now), ..stored } } else { stored };
-            Ok(stored.map(begun))
+        self.change(&seen.name, |stored| {
+            let same = stored.as_mut().filter(|stored| *stored == seen);
+            Ok(same.map(|stored| stored.running = Some(now)).is_some())
         })
-        .await?;
-        Ok(first)
+        .await
     }
 
     /// Records how a scheduled backup ended. A schedule that was created under the same name in
@@ -272,10 +250,9 @@ impl Schedules {
         not_deleted: Option<SqlError>,
     ) -> Result<(), SqlError> {
         let now = self.kv.clock().now();
-        let ended = |stored: Option<Schedule>| {
-            let mut new = match stored {
-                Some(stored) if stored.id == schedule.id => stored,
-                other => return Ok(other),
+        let ended = |stored: &mut Option<Schedule>| {
+            let Some(new) = stored.as_mut().filter(|of| of.id == schedule.id) else {
+                return Ok(());
             };
             (new.running, new.since) = (None, now);
             match &made {
@@ -290,9 +267,9 @@ impl Schedules {
                 }
                 Err(error) => new.error = Some(error.to_string()),
             }
-            Ok(Some(new))
+            Ok(())
         };
-        self.change_schedule(&schedule.name, ended).await
+        self.change(&schedule.name, ended).await
     }
 }
 

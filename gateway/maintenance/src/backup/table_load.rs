@@ -8,20 +8,19 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_kvclient::internal::write_all;
 use quorate_kvclient::large::loading::Loader;
+use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{IndexId, TableDef};
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn as _, WriteOp};
+use quorate_planner::kv::WriteOp;
 use quorate_planner::stored_rows::backfill::Backfill;
 use quorate_planner::stored_rows::renumbered::Renumbered;
 use quorate_services::bulk::sources::InMemory;
 use quorate_services::bulk::{self, Page, Sink, Transformation};
 use quorate_services::jobs;
 use quorate_txn::keys::table_and_index;
-
-use super::import::ATTEMPTS_MAX;
-use super::is_retryable;
 
 /// The rows and index entries at which a commit in parts (rule B2) gets no more.
 const COMMIT_WRITES: usize = 100_000;
@@ -144,14 +143,6 @@ impl Sink for LargeCommits<'_> {
 
     async fn finish(&mut self) -> Result<(), SqlError> {
         let writes = std::mem::take(&mut self.writes);
-        let mut attempt = 1;
-        loop {
-            let txn = Txn::begin(self.kv.clone(), true);
-            writes.iter().try_for_each(|write| txn.write(write.clone()))?;
-            match txn.commit_writes().await {
-                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
-                done => return done,
-            }
-        }
+        retrying_idempotent(|| write_all(self.kv, writes.clone())).await
     }
 }

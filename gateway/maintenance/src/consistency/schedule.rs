@@ -1,14 +1,10 @@
-//! Starts a slow check of the whole cluster at each multiple of an interval since 1970. Every
-//! gateway watches the clock, and the live one with the lowest id does the work. Nothing is stored,
-//! so a check that a restart interrupts waits for the next multiple.
+//! Makes a slow check of the whole cluster at each multiple of an interval since 1970. Nothing is
+//! stored, so a check that a restart interrupts waits for the next multiple.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_services::jobs::Jobs;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::findings::{Finding, Pace};
 use super::{Checker, Scope};
@@ -21,7 +17,6 @@ const REST: u32 = 4;
 pub struct Schedule {
     /// The time of the last look, since 1970.
     looked_at: Option<Duration>,
-    running: Option<AbortOnDropHandle<()>>,
 }
 
 impl Schedule {
@@ -31,24 +26,15 @@ impl Schedule {
         self.looked_at.replace(now).is_some_and(|before| period(before) < period(now))
     }
 
-    /// Starts a check in the background if one is due here.
-    pub async fn look(&mut self, checker: &Arc<Checker>, jobs: &Arc<Jobs>, interval: Duration) {
-        let now = Duration::from_micros(checker.kv.clock().physical().to_micros().cast_unsigned());
-        self.running.take_if(|task| task.is_finished());
-        if !self.is_due(now, interval) || self.running.is_some() {
-            return;
-        }
-        let Ok(report) = checker.cluster.report().await else { return };
-        let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
-        if first == checker.cluster.connector().this_node().map(|node| node.0) {
-            let (checker, jobs) = (checker.clone(), jobs.clone());
-            self.running = Some(AbortOnDropHandle::new(runtime::spawn(async move {
-                let work = run(&checker);
-                match jobs.run(String::from("CHECK CLUSTER (scheduled)"), work).await {
-                    Ok(()) => tracing::info!("the scheduled consistency check found nothing"),
-                    Err(error) => tracing::warn!(%error, "the scheduled consistency check failed"),
-                }
-            })));
+    /// Makes a check if one is due.
+    pub async fn look(&mut self, checker: &Checker, jobs: &Jobs, interval: Duration) {
+        let now = || checker.kv.clock().physical().to_duration();
+        if self.is_due(now(), interval) {
+            match jobs.run(String::from("CHECK CLUSTER (scheduled)"), run(checker)).await {
+                Ok(()) => tracing::info!("the scheduled consistency check found nothing"),
+                Err(error) => tracing::warn!(%error, "the scheduled consistency check failed"),
+            }
+            self.looked_at = Some(now());
         }
     }
 }

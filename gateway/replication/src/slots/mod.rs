@@ -3,12 +3,13 @@
 mod claim;
 mod stored;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use claim::Claim;
 use parking_lot::Mutex;
 use quorate_kvclient::internal::delete_all;
+use quorate_kvclient::retry::retrying;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::stream_records::all_records;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
@@ -27,10 +28,8 @@ use crate::database::catalog_of;
 use crate::plugins;
 use crate::position::{Group, Lsn};
 
-/// The time between two reads of all slots, while there are some and while there are none.
-const WATCH_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
-/// The time between two sweeps of the stream's records.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// The time between two reads of all slots, while there are some.
+pub const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// A slot that ends with its session is dropped when that has been silent for so long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 /// Longer than the ten seconds between two reports of a PostgreSQL subscriber.
@@ -143,15 +142,7 @@ impl Slots {
     }
 
     async fn read_all(&self) -> SqlResult<Vec<(String, Slot)>> {
-        let mut attempts = 0..5;
-        loop {
-            match stored::all(&Txn::begin(self.kv.clone(), true)).await {
-                Err(error)
-                    if error.sqlstate == SqlState::SERIALIZATION_FAILURE
-                        && attempts.next().is_some() => {}
-                read => return read,
-            }
-        }
+        retrying(|| async { stored::all(&Txn::begin(self.kv.clone(), true)).await }).await
     }
 
     /// The slots as they are now.
@@ -284,7 +275,7 @@ impl Slots {
             {
                 return Ok(all.into_iter().map(|(name, slot)| (passed(&slot), name)).min());
             }
-            runtime::pause(WATCH_INTERVALS[0]).await;
+            runtime::pause(WATCH_INTERVAL).await;
         }
     }
 
@@ -330,7 +321,7 @@ impl Slots {
     }
 
     /// Reads the slots for their hold, and ends those that are due.
-    async fn look(&self, age_limit: AgeLimit) -> SqlResult<()> {
+    pub async fn look(&self, age_limit: AgeLimit) -> SqlResult<()> {
         let txn = Txn::begin_fixed(self.kv.clone());
         let all = stored::all(&txn).await?;
         let kept = all.iter().filter(|(_, slot)| slot.lost.is_none());
@@ -357,23 +348,8 @@ impl Slots {
         Ok(())
     }
 
-    /// Follows the slots for as long as the gateway exists.
-    pub async fn watch(slots: Weak<Self>, age_limit: AgeLimit) {
-        let mut swept_at = Duration::ZERO;
-        while let Some(slots) = slots.upgrade() {
-            if let Err(error) = slots.look(age_limit).await {
-                tracing::debug!(%error, "the replication slots are read later");
-            }
-            let now = slots.kv.clock().monotonic();
-            if now >= swept_at + SWEEP_INTERVAL {
-                swept_at = now;
-                if let Err(error) = delete_all(&slots.kv, all_records()).await {
-                    tracing::debug!(%error, "the records of the stream are deleted later");
-                }
-            }
-            let interval = WATCH_INTERVALS[usize::from(slots.seen.lock().slots.is_empty())];
-            drop(slots);
-            runtime::pause(interval).await;
-        }
+    /// Deletes the records of the stream. Slots read them as old versions.
+    pub async fn sweep(&self) -> SqlResult<()> {
+        delete_all(&self.kv, all_records()).await
     }
 }

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_kvclient::retry::retrying;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::Timestamp;
 use quorate_txn::keys::{SystemClass, system_key, system_prefix};
 use serde::{Deserialize, Serialize};
@@ -21,10 +22,6 @@ use crate::position::Lsn;
 
 /// A slot whose owner has been silent for so long is free again.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a change of a slot is tried.
-const ATTEMPTS_MAX: u32 = 20;
-/// The pause before the second attempt. Later ones are multiples of it.
-const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// What a streaming consumer has reached.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,20 +157,15 @@ pub(crate) fn lost(name: &str, why: &str) -> SqlError {
 /// All slots at a transaction's snapshot.
 pub(crate) async fn all(txn: &Txn) -> SqlResult<Vec<(String, Slot)>> {
     let prefix = system_prefix(SystemClass::Slots);
-    let mut left = Some(Span::of_prefix(prefix.clone()));
     let mut slots: Vec<(String, Slot)> = Vec::new();
-    while let Some(span) = left {
-        let page = txn.scan(ScanRequest::all(span)).await?;
-        for (key, value) in &page.rows {
-            match (&key[prefix.len()..], slots.last_mut()) {
-                ([name @ .., 0, 0], _) => {
-                    slots.push((String::from_utf8_lossy(name).into(), Slot::decode(value, None)?));
-                }
-                (_, Some((_, slot))) => slot.note_consumed(Some(value)),
-                (_, None) => {}
+    for (key, value) in &txn.scan_all(Span::of_prefix(prefix.clone())).await? {
+        match (&key[prefix.len()..], slots.last_mut()) {
+            ([name @ .., 0, 0], _) => {
+                slots.push((String::from_utf8_lossy(name).into(), Slot::decode(value, None)?));
             }
+            (_, Some((_, slot))) => slot.note_consumed(Some(value)),
+            (_, None) => {}
         }
-        left = page.resume;
     }
     Ok(slots)
 }
@@ -209,12 +201,5 @@ pub(crate) async fn change<T>(
     name: &str,
     edit: impl Fn(&mut Option<Slot>) -> SqlResult<T> + Sync,
 ) -> SqlResult<T> {
-    for attempt in 1..ATTEMPTS_MAX {
-        match try_change(kv, name, &edit).await {
-            Err(error) if error.sqlstate == SqlState::SERIALIZATION_FAILURE => {}
-            done => return done,
-        }
-        runtime::pause(RETRY_PAUSE * attempt).await;
-    }
-    try_change(kv, name, &edit).await
+    retrying(|| try_change(kv, name, &edit)).await
 }

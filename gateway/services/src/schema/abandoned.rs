@@ -16,11 +16,13 @@ use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{IndexState, Link, ObjectId, TableDef, Work};
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::schemas::SchemaOp;
+use quorate_planner::error::SqlResult;
 use quorate_planner::kv::TableMode;
 
 use super::changer::SchemaChanger;
 use super::step_locks::Locker;
 use crate::config::ABANDONED_AFTER;
+use crate::jobs;
 
 /// Since when each unfinished change has been seen without a builder.
 pub type Orphans = BTreeMap<Work, Duration>;
@@ -82,7 +84,7 @@ impl SchemaChanger {
         tracing::warn!(?work, "goes on with an abandoned index");
         let changer = self.clone();
         let building = self.builds.begin(work.table());
-        runtime::spawn(async move {
+        runtime::spawn(jobs::carried(async move {
             let locker = Locker::in_background(&changer.kv);
             // Other schema changes queue behind this lock. Without it they only find the index.
             let _lock = locker.lock((work.table(), TableMode::ShareUpdateExclusive)).await;
@@ -91,25 +93,28 @@ impl SchemaChanger {
                 tracing::warn!(%error, ?work, "the index was taken back");
             }
             drop(building);
-        });
+        }));
     }
 
     /// Drops the temporary objects of sessions whose node died. `seen` records since when each
     /// schema has been seen without its session.
-    pub async fn check_dead_sessions(self: &Arc<Self>, seen: &mut BTreeMap<ObjectId, Duration>) {
+    pub async fn check_dead_sessions(
+        self: &Arc<Self>,
+        seen: &mut BTreeMap<ObjectId, Duration>,
+    ) -> SqlResult<()> {
         let catalog = self.catalog.current();
         let schemas = Vec::from_iter(catalog.schemas().filter(|def| is_temporary(&def.name.local)));
         seen.retain(|id, _| schemas.iter().any(|def| def.id == *id));
         let now = self.kv.clock().monotonic();
+        let mut outcome = Ok(());
         for schema in schemas {
             let since = seen.entry(schema.id).or_insert(now);
             let home = schema.name.database.as_deref().map(Arc::from);
-            if self.builds.is_abandoned(schema.id, since).await
-                && let Err(error) =
-                    self.change_as(drop_schema(&schema.name.local), Some(&home), FIRST).await
-            {
-                tracing::debug!(%error, schema = schema.name.local, "it is dropped later");
+            if self.builds.is_abandoned(schema.id, since).await {
+                let change = self.change_as(drop_schema(&schema.name.local), Some(&home), FIRST);
+                outcome = outcome.and(change.await.map(drop));
             }
         }
+        outcome
     }
 }

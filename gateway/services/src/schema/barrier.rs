@@ -42,9 +42,7 @@ use super::catalog::CatalogStore;
 use super::fencing::{self, Fences};
 use super::floors::{self, Disturbed};
 use crate::cluster::{Cluster, removed_nodes};
-use crate::config::{
-    ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER, FENCE_CHECK_INTERVAL,
-};
+use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER};
 
 /// The assumed bound on the drift between monotonic clocks, in percent.
 const DRIFT_PERCENT: u32 = 10;
@@ -191,27 +189,15 @@ impl Barrier {
         Ok(missed)
     }
 
-    /// Fences off silent nodes before a schema change has to wait for that. Never returns.
-    pub async fn fence_silent_nodes(self: Arc<Self>) {
-        loop {
-            runtime::pause(FENCE_CHECK_INTERVAL).await;
-            if let Err(error) = self.check_silent_nodes().await {
-                tracing::debug!(%error, "silent nodes are fenced off later");
-            }
-        }
-    }
-
-    /// Checks once for silent nodes. The live node with the lowest id does the work.
-    async fn check_silent_nodes(&self) -> Result<(), SqlError> {
+    /// Fences off silent nodes before a schema change has to wait for that.
+    pub async fn fence_silent_nodes(&self) -> Result<(), SqlError> {
         let report = self.cluster.report().await?;
-        let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
         let limit = long_leases::lease(FENCE_AFTER);
         let silent =
             report.loads.iter().filter(|load| Duration::from_millis(load.silent_ms) >= limit);
         let silent: BTreeSet<_> =
             silent.map(|load| NodeId(load.node_id)).chain(removed_nodes(&report)).collect();
-        let is_own = first.map(NodeId) == self.cluster.connector().this_node();
-        if !is_own || silent.is_empty() && !self.has_missed.load(Ordering::Relaxed) {
+        if silent.is_empty() && !self.has_missed.load(Ordering::Relaxed) {
             return Ok(());
         }
         let Fences { nodes, missed } = fencing::fences(&self.kv).await?;

@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use quorate_kvclient::copies::TableCopy;
-use quorate_kvclient::errors::check_own_clock;
+use quorate_kvclient::retry::retrying;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::{
     CatalogSnapshot, Link, TableDef, catalog_span, decode_version, version_key,
 };
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{NodeId, Placements, pb};
 use quorate_txn::injected_bugs::Bug;
@@ -29,10 +29,7 @@ use tokio::sync::Notify;
 use super::fencing::FENCED;
 use super::pin_table::PinTable;
 use super::reading::Committed;
-use crate::config::{
-    BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
-    CONFLICT_ATTEMPTS_MAX, REPAIR_WINDOW,
-};
+use crate::config::{BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, REPAIR_WINDOW};
 
 /// The catalog as this gateway knows it.
 ///
@@ -170,17 +167,10 @@ impl CatalogStore {
         let mut last = self.refreshing.lock().await;
         if last.began <= asked {
             let began = self.kv.clock().monotonic();
-            let mut failed = None;
             // A schema change that commits between the reads makes them conflict.
-            for _ in 0..CONFLICT_ATTEMPTS_MAX {
-                failed = self.reload(began, &mut last.knows_locks).await.err();
-                if failed
-                    .as_ref()
-                    .is_none_or(|error| error.sqlstate != SqlState::SERIALIZATION_FAILURE)
-                {
-                    break;
-                }
-            }
+            let knows_locks = tokio::sync::Mutex::new(&mut last.knows_locks);
+            let reload = || async { self.reload(began, &mut **knows_locks.lock().await).await };
+            let failed = retrying(reload).await.err();
             (last.began, last.failed) = (began, failed);
         }
         last.failed.clone().map_or_else(|| Ok(self.current()), Err)
@@ -294,19 +284,6 @@ impl CatalogStore {
         Some(known.1.clone())
     }
 
-    /// Refreshes the copy periodically until the caller holds the last reference to the store.
-    pub async fn keep_fresh(self: Arc<Self>) {
-        while Arc::strong_count(&self) > 1 {
-            // While the node's clock is off every refresh would fail, and that was already logged.
-            if check_own_clock(self.kv.clock()).is_ok()
-                && let Err(e) = self.refresh().await
-            {
-                tracing::warn!(error = %e, "cannot refresh the catalog");
-            }
-            runtime::pause(CATALOG_REFRESH_INTERVAL).await;
-        }
-    }
-
     /// Adopts at least `version` and returns when no older transaction can commit any more.
     pub async fn barrier(&self, version: u64) -> Result<u64, SqlError> {
         if self.current().version() < version {
@@ -335,6 +312,7 @@ mod tests {
     use quorate_kvclient::internal::write_all;
     use quorate_kvclient::statement_info::StatementInfo;
     use quorate_kvclient::testing::{TestClock, cluster_of, node_clock};
+    use quorate_planner::error::SqlState;
 
     use super::*;
 

@@ -16,7 +16,7 @@ use quorate_kvclient::runtime;
 use quorate_kvclient::table_locks::MissedFence;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::keys::{SystemClass, system_key, system_prefix};
 
@@ -56,22 +56,17 @@ pub async fn fences(kv: &Arc<KvClient>) -> Result<Fences, SqlError> {
     let txn = Txn::begin(kv.clone(), true);
     let mut fences = Fences::default();
     let prefix = system_prefix(SystemClass::AbsentGateways);
-    let mut left = Some(Span::of_prefix(prefix.clone()));
-    while let Some(span) = left {
-        let page = txn.scan(ScanRequest::all(span)).await?;
-        for (key, value) in page.rows {
-            let rest = &key[prefix.len()..];
-            if let Some((floor, start)) =
-                rest.strip_prefix(&[MISSED]).and_then(<[u8]>::split_first_chunk)
-            {
-                let start = key.slice_ref(start);
-                let floor = Timestamp(u64::from_be_bytes(*floor));
-                fences.missed.push(MissedFence { start, end: value, floor });
-            } else if value == FENCED {
-                fences.nodes.extend(rest.first_chunk().map(|id| NodeId(u64::from_be_bytes(*id))));
-            }
+    for (key, value) in txn.scan_all(Span::of_prefix(prefix.clone())).await? {
+        let rest = &key[prefix.len()..];
+        if let Some((floor, start)) =
+            rest.strip_prefix(&[MISSED]).and_then(<[u8]>::split_first_chunk)
+        {
+            let start = key.slice_ref(start);
+            let floor = Timestamp(u64::from_be_bytes(*floor));
+            fences.missed.push(MissedFence { start, end: value, floor });
+        } else if value == FENCED {
+            fences.nodes.extend(rest.first_chunk().map(|id| NodeId(u64::from_be_bytes(*id))));
         }
-        left = page.resume;
     }
     Ok(fences)
 }

@@ -1,11 +1,11 @@
 //! Frees the storage of dropped tables and indexes (rule I3).
 //!
 //! A small span is deleted row by row at once. A larger one is recorded in the system keyspace,
-//! under its first key, with the end of the drop's barrier and its last bound. Every gateway asks
+//! under its first key, with the end of the drop's barrier and its last bound. A task asks
 //! the ranges to clear recorded spans, and deletes a record when all of them have done so. Storage
 //! with a placement is always recorded, and loses its placement with its last record (rule I9).
 //!
-//! A gateway may die before it records a span, and earlier releases recorded none. So each gateway
+//! A gateway may die before it records a span, and earlier releases recorded none. So the task
 //! also searches the keys between the catalog's tables. It does not while the catalog may lack
 //! definitions, and it skips the storage that a recovery has found without one.
 
@@ -294,13 +294,7 @@ impl SchemaChanger {
     /// The recorded spans.
     async fn recorded(&self, class: SystemClass) -> Result<Vec<Record>, SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
-        let mut records = Vec::new();
-        let mut left = Some(Span::of_prefix(keys::system_prefix(class)));
-        while let Some(span) = left {
-            let page = txn.scan(ScanRequest::all(span)).await?;
-            records.extend(page.rows);
-            left = page.resume;
-        }
+        let records = txn.scan_all(Span::of_prefix(keys::system_prefix(class))).await?;
         records.into_iter().filter(|(key, _)| *key != ahead_key()).map(decode_record).collect()
     }
 

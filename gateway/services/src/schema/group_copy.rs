@@ -8,10 +8,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_kvclient::internal::write_all;
 use quorate_kvclient::polls::{Poller, Wanted};
+use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_planner::ddl::tables::buckets::BucketCopy;
-use quorate_planner::error::{SqlError, SqlResult, SqlState};
+use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::kv::{KvTxn as _, Unread, WriteOp};
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_proto::pb;
@@ -21,7 +22,6 @@ use quorate_txn::keys::split_table_key;
 use super::backfill::{Backfiller, Indexing, OfTable};
 use crate::bulk::sources::{Reader, page_of};
 use crate::bulk::{Page, Transformation};
-use crate::config::CONFLICT_ATTEMPTS_MAX;
 use crate::jobs;
 
 /// The memory at which the keys of changed rows go to disk.
@@ -164,15 +164,7 @@ impl<'a> GroupCopy<'a> {
     /// An attempt with an unknown outcome conflicts with the one that succeeds, so it cannot land
     /// after that.
     async fn commit(&self, writes: &[WriteOp]) -> SqlResult<()> {
-        const PASSING: [SqlState; 2] =
-            [SqlState::SERIALIZATION_FAILURE, SqlState::STATEMENT_COMPLETION_UNKNOWN];
-        let mut retries = 0..CONFLICT_ATTEMPTS_MAX;
-        loop {
-            match write_all(self.kv, writes.to_vec()).await {
-                Err(error) if PASSING.contains(&error.sqlstate) && retries.next().is_some() => {}
-                done => return done,
-            }
-        }
+        retrying_idempotent(|| write_all(self.kv, writes.to_vec())).await
     }
 }
 

@@ -7,19 +7,13 @@ use quorate_kvclient::Txn;
 use quorate_kvclient::changes::Writes;
 use quorate_planner::catalog::{CatalogSnapshot, catalog_span, decode_catalog};
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn as _, ScanRequest, WriteOp};
+use quorate_planner::kv::{KvTxn as _, WriteOp};
 use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 
 /// The whole catalog at the transaction's read timestamp, with the transaction's own writes.
 pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
-    let mut rows = Vec::new();
-    let mut span = Some(catalog_span());
-    while let Some(next) = span {
-        let page = txn.scan(ScanRequest::all(next)).await?;
-        rows.extend(page.rows);
-        span = page.resume;
-    }
+    let rows = txn.scan_all(catalog_span()).await?;
     decode_catalog(rows.iter().map(|(key, value)| (key.as_ref(), value.as_ref())))
 }
 

@@ -12,23 +12,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_kvclient::Txn;
 use quorate_kvclient::changes::Past;
 use quorate_kvclient::copies::TableCopy;
 use quorate_kvclient::intent::Intent;
-use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::store::impact::{is_read, schema_changed};
 use quorate_planner::catalog::{Link, ObjectId, TableDef};
 use quorate_planner::ddl::Step;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, TableMode};
-use quorate_proto::{NodeId, Timestamp};
+use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
 use super::floors::Disturbed;
 use super::pins::Pin;
 use super::step_locks::Locker;
-use crate::config::{CONFLICT_ATTEMPTS_MAX, REFERENCE_POLL_INTERVAL, REFERENCE_REST};
+use crate::config::{CONFLICT_ATTEMPTS_MAX, REFERENCE_REST};
 
 /// The most memory of one table's copy. A larger table is read from its ranges.
 const TABLE_BYTES_MAX: usize = 64 << 20;
@@ -41,7 +41,10 @@ const LOAD_REST_FACTOR: u32 = 10;
 #[derive(Debug, Default)]
 pub(super) struct Thaws(Mutex<BTreeMap<ObjectId, u64>>);
 
-/// What the maintenance of a gateway remembers of a reference table.
+/// What a task remembers of the reference tables.
+#[derive(Debug, Default)]
+pub struct Copies(BTreeMap<ObjectId, Watched>);
+
 #[derive(Debug, Default)]
 struct Watched {
     /// The table had no writes from this timestamp on, as far as they have been looked for.
@@ -125,34 +128,26 @@ impl SchemaChanger {
         }
     }
 
-    /// Freezes quiet reference tables and loads frozen ones. Never returns.
-    pub async fn keep_copies(self: Arc<Self>) {
-        let mut all: BTreeMap<ObjectId, Watched> = BTreeMap::new();
-        loop {
-            runtime::pause(REFERENCE_POLL_INTERVAL).await;
-            let catalog = self.catalog.current();
-            all.retain(|id, _| catalog.table_by_id(*id).is_some());
-            self.thaws.0.lock().retain(|id, _| catalog.table_by_id(*id).is_some());
-            let is_changed = |id| catalog.linked(Link::Unfinished).any(|other| other == id);
-            for table in catalog.linked_tables(Link::Reference).filter(|table| table.is_reference())
-            {
-                let watched = all.entry(table.id).or_default();
-                if self.kv.clock().monotonic() < watched.rests_until || is_changed(table.id) {
-                    continue;
-                }
-                let done = match table.is_frozen() {
+    /// Loads the reference tables that are frozen, or else freezes those that are quiet.
+    pub async fn keep_copies(&self, all: &mut Copies, frozen: bool) -> Result<(), SqlError> {
+        let catalog = self.catalog.current();
+        let is_meant = |table: &TableDef| table.is_reference() && table.is_frozen() == frozen;
+        all.0.retain(|id, _| catalog.table_by_id(*id).is_some());
+        self.thaws.0.lock().retain(|id, _| catalog.table_by_id(*id).is_some());
+        let is_changed = |id| catalog.linked(Link::Unfinished).any(|other| other == id);
+        let mut outcome = Ok(());
+        for table in catalog.linked_tables(Link::Reference).filter(|table| is_meant(table)) {
+            let watched = all.0.entry(table.id).or_default();
+            if self.kv.clock().monotonic() >= watched.rests_until && !is_changed(table.id) {
+                outcome = outcome.and(match frozen {
                     true => self.load_copy(table, watched).await,
                     false => self.freeze_if_quiet(table, watched).await,
-                };
-                if let Err(error) = done {
-                    let table = table.name.dotted();
-                    tracing::debug!(%error, table, "a reference table is not copied");
-                }
+                });
             }
         }
+        outcome
     }
 
-    /// The live node with the lowest id does this work.
     async fn freeze_if_quiet(
         &self,
         table: &TableDef,
@@ -160,11 +155,6 @@ impl SchemaChanger {
     ) -> Result<(), SqlError> {
         watched.rests_until = self.kv.clock().monotonic() + REFERENCE_REST;
         let since = watched.quiet_since.take();
-        let loads = self.cluster.report().await?.loads;
-        let first = loads.iter().filter(|load| load.up).map(|load| NodeId(load.node_id)).min();
-        if first != self.cluster.connector().this_node() {
-            return Ok(());
-        }
         let txn = Txn::begin_fixed(self.kv.clone());
         watched.quiet_since = Some(txn.read_ts());
         let Some(changes_after) = since else { return Ok(()) };
@@ -192,7 +182,6 @@ impl SchemaChanger {
         watched: &mut Watched,
     ) -> Result<(), SqlError> {
         let sizes = self.kv.copies.sizes();
-        watched.quiet_since = None;
         if sizes.contains_key(&table.id) || watched.too_large.as_ref() == Some(table) {
             return Ok(());
         }

@@ -108,18 +108,18 @@ impl SchemaChanger {
         table.vector_indexes().find(is_due).filter(|_| !is_changing).map(|index| index.def)
     }
 
-    /// Rebuilds the vector indexes whose tables have outgrown their lists. Every gateway does this.
-    pub async fn train_outgrown(self: &Arc<Self>, rests: &mut Rests) {
+    /// Rebuilds the vector indexes whose tables have outgrown their lists.
+    pub async fn train_outgrown(self: &Arc<Self>, rests: &mut Rests) -> SqlResult<()> {
         let now = self.kv.clock().monotonic();
         rests.retain(|_, until| *until > now);
         let whole = self.catalog.current();
+        let mut outcome = Ok(());
         for table in whole.linked(Link::VectorIndex) {
-            if self.outgrown(&whole, table, rests).is_some()
-                && let Err(error) = self.train_again(table, rests).await
-            {
-                tracing::info!(%error, table = table.0, "a vector index is trained later");
+            if self.outgrown(&whole, table, rests).is_some() {
+                outcome = outcome.and(self.train_again(table, rests).await);
             }
         }
+        outcome
     }
 
     async fn change_table(

@@ -22,6 +22,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use quorate_kvclient::grants::Grants;
+use quorate_kvclient::retry::retrying;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::roles::privileges::check_schema;
@@ -43,7 +44,7 @@ use quorate_txn::injected_bugs::Bug;
 
 use self::ahead::Ahead;
 use crate::cluster::Cluster;
-use crate::config::{CONFLICT_ATTEMPTS_MAX, SEQUENCE_INVALIDATE_TIMEOUT};
+use crate::config::SEQUENCE_INVALIDATE_TIMEOUT;
 
 /// Either right allows `nextval`.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
@@ -155,21 +156,15 @@ impl Sequences {
         def: &SequenceDef,
         step: impl Fn(SequenceState) -> Result<(T, SequenceState), SqlError>,
     ) -> Result<T, SqlError> {
-        let mut last = None;
-        for _ in 0..CONFLICT_ATTEMPTS_MAX {
+        retrying(|| async {
             let txn = Txn::begin(self.kv.clone(), true);
             let stored = txn.get(vec![def.key()]).await?.pop().flatten();
             let state = stored.map(|bytes| decode_state(&bytes)).transpose()?;
             let (answer, after) = step(state.unwrap_or_else(|| def.beginning()))?;
             txn.write(WriteOp::put(def.key(), after.encode()))?;
-            let intent = txn.intent().ok_or_else(|| SqlError::internal("nothing is written"))?;
-            match self.kv.clone().commit(intent).await {
-                Ok(_) => return Ok(answer),
-                Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
-                Err(e) => return Err(e),
-            }
-        }
-        Err(last.unwrap_or_else(|| SqlError::internal("no attempt at a sequence")))
+            txn.commit_writes().await.map(|()| answer)
+        })
+        .await
     }
 
     async fn set_value(&self, def: &SequenceDef, state: SequenceState) -> Result<(), SqlError> {

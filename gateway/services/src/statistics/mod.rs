@@ -19,7 +19,7 @@ use quorate_planner::sample::Sample;
 use tokio::sync::Mutex;
 
 use self::stored::Editions;
-use crate::config::{ANALYZE_REST_MIN, STATISTICS_LOAD_TIMEOUT, STATISTICS_POLL_INTERVAL};
+use crate::config::{ANALYZE_REST_MIN, STATISTICS_LOAD_TIMEOUT};
 use crate::schema::catalog::CatalogStore;
 
 /// The pause before a table is analyzed again, as a multiple of the time that reading it took. A
@@ -216,7 +216,7 @@ impl Analyzer {
     }
 
     /// Deletes the statistics of storages that are gone.
-    pub(crate) async fn forget_dropped(&self, watch: &mut Watch) -> Result<(), SqlError> {
+    pub async fn forget_dropped(&self, watch: &mut Watch) -> Result<(), SqlError> {
         if self.catalog.current().version() == watch.version {
             return Ok(());
         }
@@ -232,26 +232,5 @@ impl Analyzer {
         editions.retain(&self.kv, exists).await?;
         watch.version = catalog.version();
         Ok(())
-    }
-
-    /// Keeps statistics fresh. Never returns.
-    pub async fn keep_fresh(self: Arc<Self>) {
-        let loading = async {
-            loop {
-                runtime::pause(STATISTICS_POLL_INTERVAL).await;
-                self.load().await;
-            }
-        };
-        let analyzing = async {
-            let mut watch = Watch::default();
-            loop {
-                runtime::pause(STATISTICS_POLL_INTERVAL).await;
-                self.analyze_due(&mut watch).await;
-                if let Err(error) = self.forget_dropped(&mut watch).await {
-                    tracing::debug!(%error, "the statistics of dropped tables stay");
-                }
-            }
-        };
-        tokio::join!(loading, analyzing);
     }
 }

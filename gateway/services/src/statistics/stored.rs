@@ -14,14 +14,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kvclient::internal::write_all;
+use quorate_kvclient::retry::retrying;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{ObjectId, TableDef};
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_planner::rows::statistics::TableStatistics;
 use quorate_txn::keys::{SystemClass, system_key};
-
-use crate::config::CONFLICT_ATTEMPTS_MAX;
 
 const NEWEST: u8 = 0;
 const EDITION: u8 = 1;
@@ -74,25 +73,17 @@ pub async fn put(
 ) -> Result<u64, SqlError> {
     let body =
         serde_json::to_vec(statistics).map_err(|error| SqlError::internal(error.to_string()))?;
-    let (body, mut attempts) = (Bytes::from(body), 0);
-    loop {
+    let body = Bytes::from(body);
+    retrying(|| async {
         let txn = Txn::begin(kv.clone(), true);
-        let write = async {
-            let edition = newest(&txn).await? + 1;
-            for key in [prefix(NEWEST), key(EDITION, storage)] {
-                txn.write(WriteOp::put(key, edition.to_be_bytes().to_vec()))?;
-            }
-            txn.write(WriteOp::put(key(BODY, storage), body.clone()))?;
-            txn.commit_writes().await.map(|()| edition)
-        };
-        attempts += 1;
-        match write.await {
-            Err(error)
-                if error.sqlstate == SqlState::SERIALIZATION_FAILURE
-                    && attempts < CONFLICT_ATTEMPTS_MAX => {}
-            done => return done,
+        let edition = newest(&txn).await? + 1;
+        for key in [prefix(NEWEST), key(EDITION, storage)] {
+            txn.write(WriteOp::put(key, edition.to_be_bytes().to_vec()))?;
         }
-    }
+        txn.write(WriteOp::put(key(BODY, storage), body.clone()))?;
+        txn.commit_writes().await.map(|()| edition)
+    })
+    .await
 }
 
 /// The editions that a gateway has seen.

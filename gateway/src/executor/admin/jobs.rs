@@ -35,7 +35,7 @@ fn row(job: pb::Job) -> Vec<Datum<'static>> {
         int8(job.job_id),
         of_node(job.node_id),
         job.description.clone().into(),
-        word(job.state()).into(),
+        if job.is_task { String::from("active") } else { word(job.state()) }.into(),
         of_node(job.rows),
         timestamptz(Some(Timestamp(job.began)).filter(|began| !began.is_zero())),
         job.error.clone().into(),
@@ -46,7 +46,8 @@ fn row(job: pb::Job) -> Vec<Datum<'static>> {
 impl Admin<'_> {
     pub(crate) async fn job_rows(&self) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
         let moves = self.gateway.cluster.moves(pb::MovesRequest::default()).await?;
-        let mut jobs = self.gateway.jobs.list(pb::JobsRequest::default()).await?;
+        let mut jobs =
+            self.gateway.jobs.list(pb::JobsRequest { tasks: true, ..Default::default() }).await?;
         // An error may quote a row.
         let is_superuser = self.privileges().is_superuser();
         for job in jobs.iter_mut().filter(|job| !is_superuser && !job.error.is_empty()) {
@@ -76,12 +77,14 @@ impl Admin<'_> {
                 .await?;
             return Ok(tag(verb));
         }
-        let jobs =
-            self.gateway.jobs.list(pb::JobsRequest { job_id, wanted: wanted.into() }).await?;
-        match jobs.iter().find(|job| job.job_id == job_id).map(pb::Job::state) {
-            Some(state) if state == wanted => Ok(tag(verb)),
-            Some(state) => {
-                let message = format!("job {job_id} is over: {}", word(state));
+        let request = pb::JobsRequest { job_id, wanted: wanted.into(), tasks: true };
+        match self.gateway.jobs.list(request).await?.iter().find(|job| job.job_id == job_id) {
+            Some(job) if job.state() == wanted && !job.is_task => Ok(tag(verb)),
+            Some(job) => {
+                let message = match job.is_task {
+                    true => format!("job {job_id} is a background task, which always runs"),
+                    false => format!("job {job_id} is over: {}", word(job.state())),
+                };
                 Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
             }
             None => {

@@ -1,0 +1,147 @@
+//! Background tasks: duties that a gateway does in rounds, with a pause between them.
+//!
+//! A task runs on every node, or on the one that has its [`Claim`]. Any node takes over the claims
+//! of a node that is down. That may be a mistake, and is still safe: the commits of the earlier
+//! owner then fail (rule J1).
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate_kvclient::claims::{self, Claim};
+use quorate_kvclient::retry::retrying;
+use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_planner::error::{SqlError, SqlResult};
+use quorate_proto::{Feature, NodeId, pb};
+use tokio::sync::watch;
+
+use crate::cluster::Cluster;
+use crate::jobs::{CURRENT, Jobs};
+
+/// The log has a warning when a task has failed so many times in a row.
+const FAILURES_WARNED: u32 = 3;
+
+/// One round of a task. Its state starts anew with each claim.
+pub type Round<C, S> = for<'a> fn(&'a Arc<C>, &'a mut S) -> BoxFuture<'a, SqlResult<()>>;
+
+/// Where a task runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    /// For work on what a node has in memory.
+    EveryNode,
+    /// For work on behalf of the cluster.
+    OneNode,
+}
+
+/// A background task.
+#[derive(Debug, Clone, Copy)]
+pub struct Task {
+    /// The number in `SHOW JOBS`.
+    pub id: u64,
+    /// The description in `SHOW JOBS`, and the name of its claim.
+    pub name: &'static str,
+    /// Where it runs.
+    pub place: Place,
+    /// The pause between two rounds.
+    pub interval: Duration,
+}
+
+/// The tasks that this node owns. Before format 42 it stores no claims for them.
+type Owned = BTreeMap<&'static str, Option<Claim>>;
+
+/// Runs the tasks of one gateway.
+pub struct Tasks {
+    kv: Arc<KvClient>,
+    cluster: Arc<Cluster>,
+    jobs: Arc<Jobs>,
+    /// The tasks that need a claim.
+    wanted: Mutex<Vec<&'static str>>,
+    owned: watch::Sender<Owned>,
+}
+
+/// Whether a node should take a task from its owner. A node with a full disk does not lead, but it
+/// answers, and keeps its tasks from nodes that are no better off.
+fn may_take(loads: &[pb::NodeLoad], node: NodeId, owner: NodeId) -> bool {
+    let of = |node: NodeId| loads.iter().find(|load| load.node_id == node.0);
+    let is_up = |node| of(node).is_some_and(|load| load.up);
+    owner == node || !is_up(owner) && (is_up(node) || of(owner).is_none_or(|load| !load.disk_full))
+}
+
+impl Tasks {
+    /// Creates the service of one gateway.
+    pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>, jobs: &Arc<Jobs>) -> Self {
+        let (wanted, owned) = Default::default();
+        Self { kv: kv.clone(), cluster: cluster.clone(), jobs: jobs.clone(), wanted, owned }
+    }
+
+    fn node(&self) -> NodeId {
+        self.cluster.connector().this_node().unwrap_or(NodeId(1))
+    }
+
+    /// Learns which tasks this node still owns, and takes those without a live owner.
+    pub async fn claim(&self) -> SqlResult<()> {
+        let loads = self.cluster.report().await?.loads;
+        let names = &self.wanted.lock().clone();
+        let owned = if self.cluster.has(Feature::Claims).await? {
+            retrying(|| self.take_free(names, &loads)).await?
+        } else {
+            // Earlier releases give their duties to the live node with the lowest id.
+            let first = loads.iter().filter(|load| load.up).map(|load| NodeId(load.node_id)).min();
+            names.iter().filter(|_| first == Some(self.node())).map(|name| (*name, None)).collect()
+        };
+        self.owned.send_replace(owned);
+        Ok(())
+    }
+
+    async fn take_free(&self, names: &[&'static str], loads: &[pb::NodeLoad]) -> SqlResult<Owned> {
+        let txn = Txn::begin(self.kv.clone(), true);
+        let stored = Claim::all(&txn).await?;
+        let mut owned = self.owned.borrow().clone();
+        owned.retain(|name, claim| claim.is_some() && claim.as_ref() == stored.get(*name));
+        for name in names {
+            let last = stored.get(*name);
+            let is_free = last.is_none_or(|last| may_take(loads, self.node(), last.node));
+            if is_free && !owned.contains_key(name) {
+                owned.insert(name, Some(Claim::take(&txn, name, last, self.node())?));
+            }
+        }
+        txn.commit_writes().await.map(|()| owned)
+    }
+
+    /// Makes the rounds of a task whenever it belongs here. Never returns.
+    pub async fn keep<C, S: Default>(&self, task: Task, context: &Arc<C>, round: Round<C, S>) {
+        let Task { id: job_id, name, place, interval } = task;
+        let is_shared = place == Place::EveryNode;
+        self.wanted.lock().extend((!is_shared).then_some(name));
+        let mut owned = self.owned.subscribe();
+        loop {
+            drop(owned.wait_for(|owned| is_shared || owned.contains_key(name)).await);
+            let claim = owned.borrow().get(name).cloned().flatten();
+            let owner = if is_shared { 0 } else { self.node().0 };
+            let listed = pb::Job { job_id, description: name.into(), ..pb::Job::default() };
+            let job = self.jobs.add_task(pb::Job { node_id: owner, ..listed });
+            let mut state = S::default();
+            let mut failures = 0;
+            while is_shared || owned.borrow().get(name) == Some(&claim) {
+                let work = claims::under(claim.clone(), round(context, &mut state));
+                let done = AssertUnwindSafe(CURRENT.scope(job.clone(), work)).catch_unwind().await;
+                let error = done.unwrap_or_else(|_| Err(SqlError::internal("it panicked"))).err();
+                failures = if error.is_some() { failures + 1 } else { 0 };
+                if let Some(error) = error.as_ref().filter(|_| failures == FAILURES_WARNED) {
+                    let code = error.sqlstate.code();
+                    tracing::warn!(task = name, code, "a task keeps failing; see SHOW JOBS");
+                }
+                job.send_modify(|job| {
+                    job.node_id = if error.is_some() { self.node().0 } else { owner };
+                    job.error = error.map(|error| error.message.clone()).unwrap_or_default();
+                    job.phase.clear();
+                });
+                runtime::pause(interval).await;
+            }
+        }
+    }
+}
