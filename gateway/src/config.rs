@@ -54,6 +54,8 @@ pub const UNLOCKED_CHANGE_TIMEOUT: Duration = Duration::from_secs(180);
 pub const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a gateway searches for storage that no table uses. It also does so after its start.
 pub const LEAK_SEARCH_INTERVAL: Duration = Duration::from_secs(3_600);
+/// How often the owner of a task looks for scheduled runs that are due.
+pub const TIMETABLE_INTERVAL: Duration = Duration::from_millis(900);
 /// How often a gateway looks for tasks without a live owner.
 pub const CLAIM_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two sweeps of the stream's records.

@@ -16,9 +16,11 @@ use quorate_services::tasks::Place::{self, EveryNode, OneNode};
 use quorate_services::tasks::{Round, Task};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::config::{CLAIM_INTERVAL, LEAK_SEARCH_INTERVAL, MAINTENANCE_INTERVAL, SWEEP_INTERVAL};
+use crate::config::{
+    CLAIM_INTERVAL, LEAK_SEARCH_INTERVAL, MAINTENANCE_INTERVAL, SWEEP_INTERVAL, TIMETABLE_INTERVAL,
+};
 use crate::executor::system_duration;
-use crate::{Gateway, subscriber};
+use crate::{Gateway, expiry, subscriber};
 
 /// The running tasks of a gateway. They end when this is dropped.
 pub struct Duties {
@@ -133,6 +135,9 @@ impl Duties {
         });
         self.add("start scheduled backups", OneNode, MAINTENANCE_INTERVAL, |gateway, dead| {
             gateway.backups.start_due(&gateway.builds, dead).boxed()
+        });
+        self.add("start the expiry of rows", OneNode, TIMETABLE_INTERVAL, |gateway, runs| {
+            expiry::start_due(gateway, runs).boxed()
         });
         self.add("start scheduled checks", OneNode, MAINTENANCE_INTERVAL, |gateway, checks| {
             let interval = system_duration(&gateway.catalog.current(), "quorate.check_interval");

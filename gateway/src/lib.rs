@@ -30,6 +30,7 @@ mod commit;
 pub mod config;
 pub mod duties;
 pub mod executor;
+mod expiry;
 pub mod monitor;
 pub mod notifications;
 pub mod pg;
@@ -72,9 +73,9 @@ use quorate_services::schema::changer::SchemaChanger;
 use quorate_services::schema::key_names::CatalogNames;
 use quorate_services::sequences::Sequences;
 use quorate_services::statistics::Analyzer;
-pub use quorate_services::subscriptions;
 use quorate_services::subscriptions::Subscriptions;
 use quorate_services::tasks::Tasks;
+pub use quorate_services::{subscriptions, timetable};
 use quorate_txn::clock::NodeClock;
 use shutdown::Stop;
 

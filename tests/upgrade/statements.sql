@@ -315,3 +315,6 @@ DO $$ BEGIN INSERT INTO streamed VALUES (1, 1); UPDATE streamed SET id = 2, code
 BEGIN; PREPARE TRANSACTION 'upgraded'
 COMMIT PREPARED 'upgraded'
 ALTER SYSTEM SET max_prepared_transactions = 500
+
+-- format 42: RowExpiry
+CREATE TABLE expiring (until timestamptz) WITH (ttl_expiration_expression = 'until')

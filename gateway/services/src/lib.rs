@@ -28,3 +28,4 @@ pub mod sequences;
 pub mod statistics;
 pub mod subscriptions;
 pub mod tasks;
+pub mod timetable;

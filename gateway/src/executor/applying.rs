@@ -52,6 +52,11 @@ impl Executor {
         self.gateway.catalog().current().of(&self.client.home)
     }
 
+    /// The catalog that the session's statements see now.
+    pub(crate) fn seen_catalog(&self) -> Arc<CatalogSnapshot> {
+        self.txn.catalog()
+    }
+
     /// The open transaction, for writes that commit with its rows.
     pub(crate) fn open_transaction(&self) -> SqlResult<Arc<dyn KvTxn>> {
         Ok(self.txn.running()?.txn.clone())

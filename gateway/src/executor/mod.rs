@@ -57,6 +57,7 @@ use notices::Notices;
 pub use outcome::Outcome;
 use privileges::{Privileges, begin_session};
 use quorate_kvclient::table_locks::TableLocks;
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::{DatabaseName, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::names_of;
@@ -184,7 +185,20 @@ impl Executor {
     ///
     /// # Errors
     /// `3D000` for a database that does not exist, `22023` and others for invalid settings.
-    pub fn open(gateway: Arc<Gateway>, mut hello: Hello) -> Result<Self, SqlError> {
+    pub fn open(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
+        Self::open_after(gateway, hello, privileges::admit)
+    }
+
+    /// Opens a session for work that a role has asked for, even if the role cannot connect.
+    pub(crate) fn on_behalf(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
+        Self::open_after(gateway, hello, |_, _, _| Ok(()))
+    }
+
+    fn open_after(
+        gateway: Arc<Gateway>,
+        mut hello: Hello,
+        admit: fn(&Gateway, &CatalogSnapshot, &Hello) -> Result<(), SqlError>,
+    ) -> Result<Self, SqlError> {
         let loads = applying::take_load_as(&mut hello);
         let whole = gateway.catalog().current();
         let home: DatabaseName = match hello.database.as_str() {
@@ -198,6 +212,7 @@ impl Executor {
         let max_offset = gateway.kv().clock().max_offset();
         let mut settings = SessionSettings::new(&hello.user, max_offset);
         let catalog = whole.of(&home);
+        admit(&gateway, &catalog, &hello)?;
         let left_out = begin_session(&gateway, &catalog, &hello, &mut settings)?;
         let database_id = home.as_deref().map(|name| whole.database_id(Some(name)));
         let mut executor = Self::with_settings(gateway, hello.user, home, settings);

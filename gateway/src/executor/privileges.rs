@@ -38,18 +38,16 @@ pub(crate) fn role_id(catalog: &CatalogSnapshot, name: &str, is_open: bool) -> O
     }
 }
 
-/// Applies the initial settings of a session: the cluster's, then the role's, then the client's.
-/// Invalid stored settings are skipped and returned as warnings.
+/// Checks that a role may begin a session.
 ///
 /// # Errors
-/// `42501` if the role may not connect to the database or assume the requested role; `53300` if the
-/// role or the database has reached its session limit.
-pub(super) fn begin_session(
+/// `42501` if the role may not connect to the database; `53300` if the role or the database has
+/// reached its session limit.
+pub(super) fn admit(
     gateway: &Gateway,
-    catalog: &Arc<CatalogSnapshot>,
+    catalog: &CatalogSnapshot,
     hello: &Hello,
-    settings: &mut SessionSettings,
-) -> Result<Vec<SqlError>, SqlError> {
+) -> Result<(), SqlError> {
     let access = catalog.access();
     let login_role = role_id(catalog, &hello.user, gateway.is_open());
     if !access.rights(login_role, catalog.database(), Sort::Database).has(Rights::CONNECT) {
@@ -81,6 +79,23 @@ pub(super) fn begin_session(
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }
     }
+    Ok(())
+}
+
+/// Applies the initial settings of a session: the cluster's, then the role's, then the client's.
+/// Invalid stored settings are skipped and returned as warnings.
+///
+/// # Errors
+/// `42501` if the role may not assume the requested role.
+pub(super) fn begin_session(
+    gateway: &Gateway,
+    catalog: &Arc<CatalogSnapshot>,
+    hello: &Hello,
+    settings: &mut SessionSettings,
+) -> Result<Vec<SqlError>, SqlError> {
+    let access = catalog.access();
+    let login_role = role_id(catalog, &hello.user, gateway.is_open());
+    let role = access.role(login_role).filter(|role| role.name == hello.user);
     let privileges = Privileges {
         catalog: catalog.clone(),
         newer: None,

@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::error::SqlError;
 
 use super::Session;
 use super::output::{Buffer, Given};
 use crate::Gateway;
-use crate::executor::Hello;
+use crate::executor::{Executor, Hello};
 
 /// The result of a query text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub struct Table {
     pub rows: Vec<Vec<Option<String>>>,
     /// The messages of notices and warnings.
     pub notices: Vec<String>,
+    /// The tag of the last statement.
+    pub tag: String,
 }
 
 /// A session without a connection. Its caller vouches for the user.
@@ -33,6 +36,36 @@ impl LocalSession {
         let mut session = Session::open(gateway.clone(), hello)?;
         session.executor.client.is_internal = true;
         Ok(Self(session))
+    }
+
+    /// Opens a session for a background task, with the rights of a role that need not be able to
+    /// connect. Nothing is forwarded, because each commit must check the task's claim (rule J1).
+    pub(crate) fn of_task(
+        gateway: &Arc<Gateway>,
+        (user, database): (&str, &str),
+        settings: &[(&str, &str)],
+    ) -> Result<Self, SqlError> {
+        let fixed = [
+            ("role", "none"),
+            ("quorate.forward_statements", "off"),
+            ("quorate.repeat_transactions", "off"),
+            ("default_transaction_isolation", "read committed"),
+            ("default_transaction_read_only", "off"),
+            ("statement_timeout", "0"),
+            ("client_encoding", "UTF8"),
+        ];
+        let owned = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
+        let settings = fixed.iter().chain(settings).map(owned).collect();
+        let hello = Hello { user: user.to_owned(), database: database.to_owned(), settings };
+        let mut executor = Executor::on_behalf(gateway.clone(), hello)?;
+        executor.client.is_internal = true;
+        executor.search_as_applications_do()?;
+        Ok(Self(Session::of(executor)))
+    }
+
+    /// The catalog of the open transaction, or else the newest.
+    pub(crate) fn catalog(&self) -> Arc<CatalogSnapshot> {
+        self.0.executor.seen_catalog()
     }
 
     /// Names the client for which the session runs, for the audit log.
@@ -63,7 +96,7 @@ impl LocalSession {
             match given {
                 Given::Row(row) => table.rows.push(row),
                 Given::Notice(_, message) => table.notices.push(message),
-                Given::Complete(_) => {}
+                Given::Complete(tag) => table.tag = tag,
             }
         }
         Ok(table)

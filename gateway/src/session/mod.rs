@@ -143,9 +143,13 @@ impl Session {
     /// # Errors
     /// `3D000` for a database that does not exist, `22023` and others for invalid settings.
     pub fn open(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
-        let stopping = gateway.stop.stopping();
-        Ok(Self {
-            executor: Executor::open(gateway, hello)?,
+        Executor::open(gateway, hello).map(Self::of)
+    }
+
+    fn of(executor: Executor) -> Self {
+        let stopping = executor.gateway().stop.stopping();
+        Self {
+            executor,
             portals: Portals::default(),
             cancelled: Arc::default(),
             stopping,
@@ -161,7 +165,7 @@ impl Session {
             is_before_sync: false,
             trace: None,
             pass: queue::Pass::default(),
-        })
+        }
     }
 
     /// Adopts the registration by which others see and cancel the session.

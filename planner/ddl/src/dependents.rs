@@ -208,6 +208,7 @@ impl Search<'_> {
                 Part::Check(place) => {
                     vec![format!("constraint {} on {of}", table.checks[place].name)]
                 }
+                Part::Expiry => vec![format!("the expiry of rows in {of}")],
                 Part::Trigger(place) => {
                     vec![format!("trigger {} on {of}", table.rules.triggers[place].name)]
                 }

@@ -147,7 +147,9 @@ impl DdlOp {
     /// Storage parameters are read when they are needed.
     pub fn changes_meaning(&self) -> bool {
         match self {
-            DdlOp::Table(TableOp::SetOptions { options, .. }) => !options.recordings.is_empty(),
+            DdlOp::Table(TableOp::SetOptions { options, .. }) => {
+                !options.recordings.is_empty() || !options.expiry.is_empty()
+            }
             DdlOp::Comment { on, .. } => matches!(
                 on,
                 Commented::Owned(..) | Commented::Role(_) | Commented::DomainConstraint(..)

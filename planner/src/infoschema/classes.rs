@@ -10,6 +10,7 @@ use quorate_catalog::tables::recorded::ReplicaIdentity;
 use quorate_catalog::{ObjectId, TableDef, built_in, views};
 use quorate_ddl::indexes::print::known_parameters;
 use quorate_ddl::indexes::shape::Shape;
+use quorate_ddl::print::Shown;
 use quorate_types::names::QualifiedName;
 
 use super::about::About;
@@ -84,6 +85,8 @@ fn add_table(about: &About<'_>, out: &mut Relation, table: &TableDef) {
     let kind = kind_of(table);
     add(about, out, (table.id.oid(), &table.name, kind), (table.id, Some(table)));
     let has_partitions = about.catalog.partitions(table.id).next().is_some();
+    // A dump is restored under another search path.
+    let shown = Shown { path: &[], ..about.shown() }.of_table(table);
     out.amend(row! {
         reltype: table.id.row_type_oids().0,
         relam: if kind == 'p' { 0 } else { built_in::method_oid("heap") },
@@ -103,7 +106,7 @@ fn add_table(about: &About<'_>, out: &mut Relation, table: &TableDef) {
             ReplicaIdentity::Index => 'i',
         },
         relispartition: table.partition_of.is_some(),
-        reloptions: unless_empty(options::shown(table)),
+        reloptions: unless_empty(options::shown(table, |sql| shown.expression(sql))),
         relpartbound: table.partition_of.as_ref().map(|of| of.bound.sql()),
     });
     for index in table.shown_indexes() {

@@ -86,7 +86,7 @@ fn objects_of_part(about: &About<'_>, table: &TableDef, part: Part) -> Vec<Objec
         Part::Check(place) => ("pg_constraint", check_oid(table.id, place)),
         Part::Trigger(place) => ("pg_trigger", triggers::trigger_oid(table, place)),
         Part::Policy(place) => ("pg_policy", table.rules.policies[place].id.oid()),
-        Part::PartitionKey => ("pg_class", table.id.oid()),
+        Part::PartitionKey | Part::Expiry => ("pg_class", table.id.oid()),
         Part::Query | Part::QueryColumn(_) | Part::QueryKey => ("pg_rewrite", rule_oid(table.id)),
         Part::IndexExpression(id) => {
             let indexes = table.shown_indexes().filter(|index| index.uses_part(id));

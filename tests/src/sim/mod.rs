@@ -37,6 +37,7 @@ mod formats;
 mod hoards;
 mod jobs;
 mod large_rows;
+mod leases;
 pub mod lists;
 mod loads;
 pub mod machine;

@@ -499,14 +499,14 @@ fn of_feeds() -> [Plant; 5] {
 }
 
 /// The plants that the workloads of background tasks find.
-fn of_tasks() -> [Plant; 1] {
-    use super::scenario::Workload::Owners;
-    [plant(
-        "claim-unchecked",
-        "J1",
-        &[Bug::ClaimUnchecked],
-        Scenario::new(&[Owners], &[Pause, CrashNow]),
-    )]
+fn of_tasks() -> [Plant; 3] {
+    use super::scenario::Workload::{Leases, Owners};
+    let with = |workload| Scenario::new(&[workload], &[Pause, CrashNow]);
+    [
+        plant("claim-unchecked", "J1", &[Bug::ClaimUnchecked], with(Owners)),
+        plant("runs-unrecorded", "J2", &[Bug::RunsUnrecorded], with(Leases)),
+        plant("expiry-unchecked", "J3", &[Bug::ExpiryUnchecked], with(Leases)),
+    ]
 }
 
 /// The plants that readers with certain snapshots find.

@@ -60,6 +60,8 @@ pub enum Workload {
     Subscribers,
     /// Owners that take a task from each other.
     Owners,
+    /// Rows expire while clients extend them, and timetables start the same runs.
+    Leases,
     /// The disks are small, and a client fills and frees them.
     Hoards,
 }
@@ -365,6 +367,7 @@ impl Scenario {
             (Workload::Feeds, seed % 5 == 2),
             (Workload::Subscribers, seed % 10 == 4),
             (Workload::Owners, seed % 10 == 6),
+            (Workload::Leases, seed % 10 == 8),
         ]);
         let stresses = chosen([
             (Stress::Splits, seed % 8 == 5 || seed % 4 == 2),

@@ -108,6 +108,9 @@ impl Load {
                 spawn(2, || super::subscribers::work(bank.clone(), rng.random()))
             }
             Workload::Owners => spawn(2, || super::owners::work(bank.clone(), rng.random())),
+            Workload::Leases => super::leases::start(&up, bank, rng)
+                .await
+                .map_err(|why| format!("no leases: {why}"))?,
             Workload::Hoards => spawn(1, || super::hoards::work(bank.clone(), rng.random())),
             Workload::Drops => spawn(1, || bank.clone().drop_on(rng.random())),
             Workload::Migrations => {

@@ -31,6 +31,7 @@ mod dropped_storage;
 mod dumps;
 mod error_fields;
 mod exclusions;
+mod expiry;
 mod explained;
 mod foreign;
 mod forwarding;

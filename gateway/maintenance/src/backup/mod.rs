@@ -42,7 +42,6 @@
 //!   A restore that was alive after all finds the flag when it tries to make its tables visible.
 
 mod chain;
-mod crontab;
 mod earlier;
 mod export;
 mod history;

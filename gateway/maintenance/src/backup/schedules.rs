@@ -12,11 +12,13 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::functions::time::crontab;
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_proto::{Feature, Timestamp};
@@ -24,7 +26,6 @@ use quorate_services::cluster::Cluster;
 use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
-use super::crontab::{self, next_time};
 use super::{Retention, Wanted, store};
 
 /// A schedule, as it is stored.
@@ -62,6 +63,11 @@ pub struct Schedule {
     /// Which of its backups stay; all if `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
+}
+
+fn next_time(line: &str, after: Timestamp) -> Result<Option<Timestamp>, SqlError> {
+    let next = crontab::next_time(line, after.to_duration().as_secs())?;
+    Ok(next.map(|seconds| Timestamp::from_duration(Duration::from_secs(seconds))))
 }
 
 fn key(name: &str) -> Bytes {
@@ -147,7 +153,7 @@ impl Schedules {
         let mut warnings = Vec::new();
         for line in std::iter::once(&mut schedule.recurring).chain(&mut schedule.full) {
             warnings.extend(crontab::warning(line));
-            *line = crontab::to_store(line, now)?;
+            *line = crontab::to_store(line, now.to_duration().as_secs())?;
         }
         store::open(&schedule.url)?;
         if schedule.retention.is_some() && schedule.full.is_none() && !schedule.always_full {
@@ -275,8 +281,6 @@ impl Schedules {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use chrono::DateTime;
 
     use super::*;
@@ -315,11 +319,12 @@ mod tests {
             ("0 3 */2 * *", "2026-12-19T03:00:00Z", "2026-12-19T03:00:00Z"),
         ] {
             assert_eq!(next_time(line, friday), Ok(Some(at(stored_before))), "{line}");
-            let stored = crontab::to_store(line, friday).unwrap();
+            let stored = crontab::to_store(line, friday.to_duration().as_secs()).unwrap();
             assert_eq!(next_time(&stored, friday), Ok(Some(at(new))), "{line}");
         }
         for never in ["0 0 30 2 *", "0 0 31 4,6 *", "0 0 0 1 1 * 2020"] {
-            let state = crontab::to_store(never, friday).map_err(|error| error.sqlstate);
+            let state = crontab::to_store(never, friday.to_duration().as_secs())
+                .map_err(|error| error.sqlstate);
             assert_eq!(state, Err(SqlState::INVALID_PARAMETER_VALUE), "{never}");
         }
         assert!(crontab::warning("0 3 * * * *").is_some());

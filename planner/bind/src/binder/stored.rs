@@ -332,7 +332,7 @@ impl Binder<'_> {
                     binder.value_for(expr, column)
                 }
                 Role::Check | Role::DomainCheck(_) => binder.condition(expr, "CHECK"),
-                Role::IndexPart | Role::Predicate | Role::PartitionKey => {
+                Role::IndexPart | Role::Predicate | Role::PartitionKey | Role::Expiry => {
                     binder.declared_value(expr)
                 }
             }

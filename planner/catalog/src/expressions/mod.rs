@@ -58,6 +58,16 @@ fn column(expr: &Expr) -> Option<String> {
     }
 }
 
+/// The texts of the operands, if an expression adds a constant interval to a column.
+pub fn column_plus(expr: &Expr) -> Option<(String, String)> {
+    let Expr::BinaryOp { left, op: BinaryOperator::Plus, right } = deparse::unnested(expr) else {
+        return None;
+    };
+    let interval = printed(right);
+    let is_constant = columns_in(right).is_empty() && interval.ends_with("'::interval");
+    Some((quoted(&column(left).filter(|_| is_constant)?), interval))
+}
+
 /// The form in a call of `normalize`, such as `NFC`.
 fn normal_form(expr: &Expr) -> Option<&Expr> {
     let Expr::Function(call) = expr else { return None };

@@ -40,6 +40,8 @@ pub enum Role {
     Predicate,
     /// A part of a partition key.
     PartitionKey,
+    /// The time at which a row expires.
+    Expiry,
 }
 
 impl Role {
@@ -54,12 +56,16 @@ impl Role {
             Self::Trigger => "trigger WHEN conditions",
             Self::Predicate => "index predicates",
             Self::PartitionKey => "partition key expressions",
+            Self::Expiry => "expiry expressions",
         }
     }
 
     /// Whether the expression is evaluated with its own settings instead of the session's.
     pub fn is_fixed(&self) -> bool {
-        !matches!(self, Self::Default(_) | Self::Check | Self::DomainCheck(_) | Self::Trigger)
+        !matches!(
+            self,
+            Self::Default(_) | Self::Check | Self::DomainCheck(_) | Self::Trigger | Self::Expiry
+        )
     }
 
     /// Whether the planner looks for the expression in queries.

@@ -27,10 +27,12 @@ impl Needs<'_> {
             next_index_id: _, comment, gc_window_s: _, replicas: _, constraints: _,
             storage_since: _, checks, foreign_keys, computed, materialized, before,
             not_null_then: _, valid_then: _, fills, held, partitioning, partition_of, resolved: _,
-            sharding, reference, rules, locale, recorded: _, damage: _, places,
+            sharding, reference, rules, locale, recorded: _, damage: _, places, expiry,
         } = table;
         self.add_if(*places != Places::default(), Feature::Regions);
         self.add_if(locale.is_some(), Feature::Locales);
+        self.add_if(expiry.is_some(), Feature::RowExpiry);
+        self.texts(expiry.iter().map(|expiry| &expiry.sql));
         self.add_if(storage_id.0 & SHORT_KEYS != 0, Feature::ShortKeys);
         let has_dropped_column = *next_column_id as usize > columns.len() + computed.len() + 1;
         let is_altered = has_dropped_column || before.is_some() || comment.is_some();

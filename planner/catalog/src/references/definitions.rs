@@ -163,7 +163,7 @@ impl Referrer for TableDef {
         #[rustfmt::skip]
         let Self {
             columns: all_columns, checks: conditions, rules, computed, indexes, foreign_keys,
-            partitioning, partition_of, materialized,
+            partitioning, partition_of, materialized, expiry,
             // A table that is being altered is neither changed nor copied in this state.
             before: _, not_null_then: _, valid_then: _, fills: _, held: _,
             id: _, name: _, version: _, storage_id: _, storage_since: _, next_column_id: _,
@@ -173,6 +173,7 @@ impl Referrer for TableDef {
         } = self;
         defaults(all_columns, visit);
         checks(conditions, &Role::Check, visit);
+        expiry.take_if(|expiry| !visit(Part::Expiry, expression(&mut expiry.sql, Role::Expiry)));
         rules.references(visit);
         index_expressions(computed, indexes, visit);
         columns(all_columns, visit);

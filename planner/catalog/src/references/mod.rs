@@ -43,6 +43,8 @@ pub enum Part {
     ForeignKey(usize),
     /// The partition key.
     PartitionKey,
+    /// The time at which a row expires.
+    Expiry,
     /// The table of a partition, or of a sequence.
     Parent,
     /// A trigger.

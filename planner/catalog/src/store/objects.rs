@@ -61,6 +61,8 @@ pub enum Link {
     Sharded,
     /// A table has a vector index.
     VectorIndex,
+    /// The rows of a table expire.
+    Expiry,
     /// A table is or has been a reference table.
     Reference,
     /// A table or a view is being changed, or waits to be converted from an earlier format.
@@ -196,6 +198,7 @@ pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
         table.rules.policies.first().map(|_| Link::Policies),
         table.sharding.as_ref().map(|_| Link::Sharded),
         table.vector_indexes().next().map(|_| Link::VectorIndex),
+        table.expiry.as_ref().map(|_| Link::Expiry),
         table.reference.map(|_| Link::Reference),
         is_unfinished.then_some(Link::Unfinished),
         table.has_older_meanings().then_some(Link::OlderMeanings),

@@ -47,6 +47,7 @@ pub fn bare_table(id: ObjectId, name: &QualifiedName, defs: Vec<ColumnDef>) -> T
         reference: None,
         rules: Default::default(),
         locale: None,
+        expiry: None,
         recorded: Default::default(),
         damage: None,
     }

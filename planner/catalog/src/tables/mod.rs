@@ -3,6 +3,7 @@
 pub(crate) mod columns;
 pub mod deferrals;
 pub mod empty;
+pub mod expiry;
 pub mod foreign_keys;
 mod key_order;
 pub mod key_types;
@@ -23,6 +24,7 @@ use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use self::columns::{CheckDef, ColumnDef};
+use self::expiry::Expiry;
 use self::places::Places;
 use self::recorded::RecordedTable;
 use self::rules::Rules;
@@ -186,6 +188,9 @@ pub struct TableDef {
     /// The collation of the database in which it was created, which orders the texts in its keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locale: Option<Collated>,
+    /// Set if its rows expire.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Box<Expiry>>,
     /// What is only shown.
     #[serde(default, skip_serializing_if = "recorded::is_empty")]
     pub recorded: RecordedTable,

@@ -14,13 +14,14 @@ pub const REPLICAS: &str = "replicas";
 /// Where a table's replicas are placed, for instance `region=eu`.
 pub const CONSTRAINTS: &str = "constraints";
 
-/// A table's storage parameters, as in `pg_class.reloptions`.
-pub fn shown(table: &TableDef) -> Vec<String> {
+/// A table's storage parameters, as in `pg_class.reloptions`. `print` shows a stored expression.
+pub fn shown(table: &TableDef, print: impl Fn(&str) -> String) -> Vec<String> {
     let window = table.gc_window_s.map(|seconds| format!("{GC_WINDOW}={seconds}"));
     let replicas = table.replicas.map(|count| format!("{REPLICAS}={count}"));
     let constraints = table.constraints.as_ref().map(|places| format!("{CONSTRAINTS}={places}"));
     let all = table.recorded.parameters.shown().into_iter().chain(window).chain(replicas);
-    all.chain(constraints).chain(table.places.shown()).chain(table.shard_parameters()).collect()
+    let all = all.chain(constraints).chain(table.places.shown()).chain(table.shard_parameters());
+    all.chain(table.expiry.iter().flat_map(|expiry| expiry.shown(&print(&expiry.sql)))).collect()
 }
 
 impl Places {

@@ -458,6 +458,7 @@ pub fn drop_column(
     };
     let id = table.columns[at].id;
     stored_key::refuse_drop(table, &table.columns[at])?;
+    super::expiry::refuse_drop(table, name)?;
     let names_it = |sql: &str| columns_of(sql).iter().any(|column| column == name);
     let generated = |column: &&ColumnDef| {
         column.id != id && column.generated.as_ref().is_some_and(|sql| names_it(sql))
@@ -513,7 +514,8 @@ fn rename_column(table: &mut TableDef, from: &str, to: &str) -> SqlResult<()> {
     to.clone_into(&mut table.columns[at].name);
     rename_in_triggers(table, from, to)?;
     let generated = table.columns.iter_mut().filter_map(|column| column.generated.as_mut());
-    for sql in table.checks.iter_mut().map(|check| &mut check.sql).chain(generated) {
+    let expiry = table.expiry.iter_mut().map(|expiry| &mut expiry.sql);
+    for sql in table.checks.iter_mut().map(|check| &mut check.sql).chain(generated).chain(expiry) {
         *sql = with_column_renamed(sql, from, to)?;
     }
     for key in table.partitioning.iter_mut().flat_map(|by| &mut by.keys) {

@@ -64,6 +64,11 @@ impl TableOp {
                 *alterations = with_generated_columns(std::mem::take(alterations), table);
                 settle_dependents(alterations, table, build)
             }
+            Self::SetOptions { table, options, .. }
+                if let Some(table) = build.catalog.table(table) =>
+            {
+                options.expiry.bind(table, build)
+            }
             Self::AlterRelation { name, alterations, .. }
                 if let [Alteration::SetViewOptions(options)] = &alterations[..]
                     && let Some(view) = build.catalog.view(name) =>
@@ -83,8 +88,16 @@ fn resolve_expressions(op: &mut DdlOp, table: &TableDef, build: &Build<'_>) -> S
     let mut keys = Vec::new();
     match op {
         DdlOp::Table(TableOp::Create {
-            columns: new, checks: conditions, partitioning, ..
+            columns: new,
+            checks: conditions,
+            partitioning,
+            options,
+            ..
         }) => {
+            // `IF NOT EXISTS` may have skipped the table.
+            if build.catalog.table_by_id(table.id).is_none() {
+                options.expiry.bind(table, build)?;
+            }
             columns.extend(new);
             checks.extend(conditions);
             keys.extend(partitioning.iter_mut().flat_map(|by| &mut by.keys));
@@ -197,7 +210,9 @@ impl DdlOp {
             )?);
         }
         let build = build.of(&catalog);
-        if let Some(table) = resulting_table(&self, &catalog)? {
+        let result = resulting_table(&self, &catalog)?;
+        bind_later_expiry(&mut self, result.as_ref(), &build)?;
+        if let Some(table) = result {
             resolve_expressions(&mut self, &table, &build)?;
             if let DdlOp::Table(TableOp::Create { exclusions, .. }) = &mut self {
                 let mut indexes = exclusions.iter_mut().map(|new| &mut new.index);
@@ -207,6 +222,28 @@ impl DdlOp {
         try_conditions(&self, &build)?;
         Ok(self)
     }
+}
+
+/// Binds an expiry that follows other alterations, which have this result.
+fn bind_later_expiry(
+    op: &mut DdlOp,
+    result: Option<&TableDef>,
+    build: &Build<'_>,
+) -> SqlResult<()> {
+    let (DdlOp::Table(TableOp::Alter { alterations, .. })
+    | DdlOp::Table(TableOp::AlterRelation { alterations, .. })) = op
+    else {
+        return Ok(());
+    };
+    for alteration in alterations {
+        if let Alteration::Then(op) = alteration
+            && let DdlOp::Table(TableOp::SetOptions { table, options, .. }) = &mut **op
+            && let Some(table) = result.or(build.catalog.table(table).map(AsRef::as_ref))
+        {
+            options.expiry.bind(table, build)?;
+        }
+    }
+    Ok(())
 }
 
 /// The last version of a table that a change writes.
@@ -295,6 +332,9 @@ pub(crate) fn settle_dependents(
     }
     defaults.into_iter().for_each(|at| retyped.columns[at].default = None);
     alterations.extend(after_retyping(&mut retyped, table, build)?);
+    if let Some(expiry) = &retyped.expiry {
+        super::expiry::check(&expiry.sql, &retyped, build)?;
+    }
     for part in &retyped.computed {
         let ty = build.type_of(&retyped, (&part.name, INDEX), NOT_IMMUTABLE)?;
         if ty != part.ty && table.partitioning.is_some() {

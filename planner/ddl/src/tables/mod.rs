@@ -8,6 +8,7 @@ pub mod buckets;
 pub mod change;
 pub mod copying;
 pub(crate) mod definitions;
+pub(crate) mod expiry;
 mod identity;
 pub(crate) mod like;
 mod names;

@@ -1,6 +1,6 @@
 //! Storage parameters of tables: `WITH (…)` and `ALTER TABLE … SET (…)`. `gc_window`, `replicas`
-//! and `constraints` take effect, as do those of [`super::sharding`] and of `places`. PostgreSQL's
-//! own storage parameters are only recorded.
+//! and `constraints` take effect, as do those of [`super::sharding`], `places` and `expiry`.
+//! PostgreSQL's own storage parameters are only recorded.
 
 use quorate_catalog::TableDef;
 use quorate_catalog::names::reader::Reader;
@@ -14,6 +14,7 @@ use quorate_types::text::from_text;
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
+use super::expiry::ExpiryOptions;
 use super::parameters::{check_for_table, unrecognized};
 use super::places::{PlaceOptions, locality};
 use super::recording::Recording;
@@ -39,6 +40,7 @@ pub(crate) fn parameter_value(value: &ast::Expr) -> String {
             ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
                 text.clone()
             }
+            ast::Value::DollarQuotedString(text) => text.value.clone(),
             other => other.to_sql(),
         },
         ast::Expr::Identifier(name) if name.quote_style.is_some() => name.value.clone(),
@@ -89,6 +91,8 @@ pub struct TableOptions {
     pub on_commit: Option<OnCommit>,
     /// The shard key and group. `ALTER TABLE` sets them by an alteration, which copies the rows.
     pub sharding: Box<ShardOptions>,
+    /// When rows expire.
+    pub expiry: Box<ExpiryOptions>,
     /// What has no effect.
     pub recordings: Vec<Recording>,
     /// `ONLY`: the partitions record nothing.
@@ -122,7 +126,7 @@ impl TableOptions {
                 let at = value.map(|text| locality(name, text)).transpose()?;
                 replace_once(&mut self.constraints, name, at)
             }
-            _ if self.sharding.take(name, value)? => Ok(()),
+            _ if self.sharding.take(name, value)? || self.expiry.take(name, value)? => Ok(()),
             _ => {
                 check_without_effect(name, value)?;
                 // There are no TOAST tables to have parameters.
@@ -144,6 +148,7 @@ impl TableOptions {
         table.replicas = self.replicas.unwrap_or(table.replicas);
         table.constraints = self.constraints.clone().unwrap_or_else(|| table.constraints.clone());
         self.places.apply(&mut table.places);
+        self.expiry.apply(table)?;
         self.recordings.iter().try_for_each(|recording| recording.apply(table))
     }
 

@@ -140,6 +140,10 @@ impl NewRelation {
             let populated = self.with_data;
             table.materialized = Some(Materialized { sql, reads, uses, populated });
         }
+        if !self.storage.expiry.is_empty() {
+            return Err(SqlError::unsupported("expiry in a relation that a query creates")
+                .with_hint("A table can get it afterwards, with ALTER TABLE … SET."));
+        }
         self.storage.apply(&mut table)?;
         self.storage.sharding.apply(catalog, &mut table, ids)?;
         table.check_places()?;

@@ -1,5 +1,6 @@
 //! Functions of dates, timestamps and intervals. Instants are taken in the session's zone.
 
+pub mod crontab;
 pub(crate) mod of_day;
 
 use quorate_types::datetime::{

@@ -1,12 +1,10 @@
-//! The times of a schedule, written as in a crontab.
+//! The times of a schedule, written as in a crontab. Times are seconds since 1970.
 
 use std::str::FromStr;
-use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use croner::Cron;
-use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlState};
 
 /// Minute, hour, day of the month, month and day of the week.
 const FIELDS: usize = 5;
@@ -20,13 +18,11 @@ fn invalid(line: &str, why: &str) -> SqlError {
 ///
 /// # Errors
 /// `22023` if the line is invalid.
-pub fn next_time(line: &str, after: Timestamp) -> Result<Option<Timestamp>, SqlError> {
+pub fn next_time(line: &str, after: u64) -> Result<Option<u64>, SqlError> {
     let cron = Cron::from_str(line).map_err(|error| invalid(line, &error.to_string()))?;
-    let seconds = i64::try_from(after.to_duration().as_secs()).unwrap_or(i64::MAX);
-    let after = DateTime::<Utc>::from_timestamp(seconds, 0).unwrap_or_default();
+    let after = DateTime::<Utc>::from_timestamp(after.cast_signed(), 0).unwrap_or_default();
     let next = cron.find_next_occurrence(&after, false).ok();
-    let since_1970 = next.and_then(|next| u64::try_from(next.timestamp()).ok());
-    Ok(since_1970.map(|seconds| Timestamp::from_duration(Duration::from_secs(seconds))))
+    Ok(next.and_then(|next| u64::try_from(next.timestamp()).ok()))
 }
 
 /// The line that a new schedule stores.
@@ -37,7 +33,7 @@ pub fn next_time(line: &str, after: Timestamp) -> Result<Option<Timestamp>, SqlE
 ///
 /// # Errors
 /// `22023` if the line is invalid, or names no time after `now`.
-pub fn to_store(line: &str, now: Timestamp) -> Result<String, SqlError> {
+pub fn to_store(line: &str, now: u64) -> Result<String, SqlError> {
     next_time(line, now)?;
     let stored = match line.split_whitespace().collect::<Vec<_>>()[..] {
         [minute, hour, day, month, weekday] if needs_both(day, weekday) => {
