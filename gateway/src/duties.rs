@@ -20,7 +20,7 @@ use crate::config::{
     CLAIM_INTERVAL, LEAK_SEARCH_INTERVAL, MAINTENANCE_INTERVAL, SWEEP_INTERVAL, TIMETABLE_INTERVAL,
 };
 use crate::executor::system_duration;
-use crate::{Gateway, expiry, subscriber};
+use crate::{Gateway, cron, expiry, subscriber};
 
 /// The running tasks of a gateway. They end when this is dropped.
 pub struct Duties {
@@ -138,6 +138,9 @@ impl Duties {
         });
         self.add("start the expiry of rows", OneNode, TIMETABLE_INTERVAL, |gateway, runs| {
             expiry::start_due(gateway, runs).boxed()
+        });
+        self.add("start jobs of pg_cron", OneNode, TIMETABLE_INTERVAL, |gateway, runs| {
+            cron::start_due(gateway, runs).boxed()
         });
         self.add("start scheduled checks", OneNode, MAINTENANCE_INTERVAL, |gateway, checks| {
             let interval = system_duration(&gateway.catalog.current(), "quorate.check_interval");

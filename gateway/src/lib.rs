@@ -28,6 +28,7 @@
 
 mod commit;
 pub mod config;
+mod cron;
 pub mod duties;
 pub mod executor;
 mod expiry;

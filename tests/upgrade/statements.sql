@@ -318,3 +318,7 @@ ALTER SYSTEM SET max_prepared_transactions = 500
 
 -- format 42: RowExpiry
 CREATE TABLE expiring (until timestamptz) WITH (ttl_expiration_expression = 'until')
+
+-- format 42: ScheduledSql
+CREATE EXTENSION pg_cron
+SELECT cron.schedule('yearly', '@yearly', 'SELECT 1')

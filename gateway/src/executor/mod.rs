@@ -50,6 +50,7 @@ use channels::Channels;
 pub use checkpoint::Checkpoint;
 use client::Client;
 pub use client::Hello;
+pub(crate) use commands::cron::cron_settings;
 pub use copy::{Copying, Incoming};
 use cursors::Cursors;
 pub(crate) use forwarding::{Attempts, Destination};

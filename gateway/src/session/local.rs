@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use quorate_planner::catalog::CatalogSnapshot;
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 
 use super::Session;
 use super::output::{Buffer, Given};
 use crate::Gateway;
 use crate::executor::{Executor, Hello};
+use crate::monitor::cancel::Registration;
 
 /// The result of a query text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,6 +54,7 @@ impl LocalSession {
             ("default_transaction_read_only", "off"),
             ("statement_timeout", "0"),
             ("client_encoding", "UTF8"),
+            ("standard_conforming_strings", "on"),
         ];
         let owned = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
         let settings = fixed.iter().chain(settings).map(owned).collect();
@@ -61,6 +63,27 @@ impl LocalSession {
         executor.client.is_internal = true;
         executor.search_as_applications_do()?;
         Ok(Self(Session::of(executor)))
+    }
+
+    /// Runs a text in a session that others see and can cancel, and returns its last tag.
+    pub(crate) async fn run_registered(
+        gateway: &Arc<Gateway>,
+        (hello, registration): (Hello, &Registration),
+        text: &str,
+    ) -> Result<String, SqlError> {
+        let mut session = Session::open(gateway.clone(), hello)?;
+        session.registered(registration, Default::default());
+        let mut out = Buffer::new(usize::MAX);
+        out.discards = true;
+        session.execute_buffered(text, &mut out).await?;
+        match (out.into_given()?.pop(), session.has_transaction()) {
+            (_, true) => {
+                let message = "the command has left a transaction open, which is rolled back";
+                Err(SqlError::new(SqlState::INVALID_TRANSACTION_TERMINATION, message))
+            }
+            (Some(Given::Complete(tag)), _) => Ok(tag),
+            _ => Ok(String::new()),
+        }
     }
 
     /// The catalog of the open transaction, or else the newest.

@@ -176,6 +176,8 @@ pub struct Buffer {
     pub(super) input: Option<tokio::sync::mpsc::Receiver<Piece>>,
     /// The error of the statement that failed last.
     error: Option<SqlError>,
+    /// Only the last tag and an error are kept.
+    pub(super) discards: bool,
     flushes: u64,
     sent: usize,
     full_at: usize,
@@ -189,6 +191,7 @@ impl Buffer {
             columns: Vec::new(),
             input: None,
             error: None,
+            discards: false,
             flushes: 0,
             sent: 0,
             full_at,
@@ -210,6 +213,10 @@ impl Buffer {
 impl Output for Buffer {
     fn put(&mut self, answer: Answer<'_>) -> io::Result<()> {
         match answer {
+            Answer::Complete(tag) if self.discards => {
+                self.given = vec![Given::Complete(tag.to_string())];
+            }
+            Answer::Notice(_) if self.discards => {}
             Answer::Complete(tag) => self.given.push(Given::Complete(tag.to_string())),
             Answer::Columns(columns, _) => {
                 self.columns = columns.iter().map(|column| column.name.to_string()).collect();
@@ -228,6 +235,9 @@ impl Output for Buffer {
         values: impl Iterator<Item = &'v Datum<'static>>,
         (columns, _): (&[OutColumn], &[Format]),
     ) -> Result<(), SqlError> {
+        if self.discards {
+            return Ok(());
+        }
         let texts = values
             .zip(columns)
             .map(|(value, column)| quorate_planner::types::text::to_text(value, column.ty));
@@ -236,7 +246,8 @@ impl Output for Buffer {
     }
 
     fn copy(&mut self, bytes: &[u8]) {
-        self.given.push(Given::Row(vec![Some(String::from_utf8_lossy(bytes).into_owned())]));
+        let row = || Given::Row(vec![Some(String::from_utf8_lossy(bytes).into_owned())]);
+        self.given.extend((!self.discards).then(row));
     }
 
     async fn copied(&mut self) -> io::Result<Piece> {

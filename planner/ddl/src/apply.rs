@@ -93,6 +93,7 @@ impl DdlOp {
         if !self.is_of_all() {
             listed::publications::follow(catalog, self.cascades() == Some(true), &mut change)?;
             extensions::change::forget_privileges(catalog, &mut change)?;
+            extensions::members::check_cron_stays(catalog, &change)?;
         }
         follow_row_types(self.field_effect(), catalog, &mut change)?;
         leave_altered_alone(catalog, &change)?;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_catalog::built_in::Row;
 use quorate_catalog::expressions::{may_contain, mentions};
+use quorate_catalog::extensions::cron;
 use quorate_catalog::listed::ListedDef;
 use quorate_catalog::names::public_alone;
 use quorate_catalog::policies::PolicyDef;
@@ -364,6 +365,15 @@ impl Dependencies<'_> {
     fn extension(&mut self, installed: &Installed<'_>) {
         let extension = Object("pg_extension", installed.extension.oid(), 0);
         self.add(extension, Object("pg_namespace", installed.schema, 0), NORMAL);
+        let catalog = self.about.catalog;
+        if installed.extension.name == cron::NAME {
+            let schema = catalog.schema_oid(cron::SCHEMA).map(|oid| Object("pg_namespace", oid, 0));
+            let routines = catalog.cron_routines().into_iter();
+            let routines = routines.map(|id| Object("pg_proc", id.oid(), 0));
+            for member in catalog.cron_relations().map(relation).chain(routines).chain(schema) {
+                self.add(member, extension, MEMBER);
+            }
+        }
         for class in MEMBERS {
             let rows = Layout::of(PG_CATALOG, class).into_iter().flat_map(Layout::built_in_rows);
             for row in rows.map(|of| of.row).filter(|row| installed.has(*row)) {

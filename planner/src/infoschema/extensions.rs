@@ -1,7 +1,7 @@
 //! The extensions of a database in `pg_catalog`: those that were created, and those that are used.
 
 use quorate_catalog::built_in::Row;
-use quorate_catalog::extensions::{AVAILABLE, Extension, PLPGSQL};
+use quorate_catalog::extensions::{AVAILABLE, Extension, PLPGSQL, cron};
 use quorate_catalog::roles::role_oid;
 use quorate_catalog::schemas::PG_CATALOG_OID;
 use quorate_ddl::extensions::uses;
@@ -45,12 +45,16 @@ pub(super) fn installed<'a>(about: &About<'a>) -> Vec<Installed<'a>> {
 
 pub(super) fn pg_extension(about: &About<'_>, out: &mut Relation) {
     for Installed { extension, schema, owner, .. } in installed(about) {
+        let is_cron = extension.name == cron::NAME;
+        let dumped = Vec::from_iter(about.catalog.cron_relations().map(|id| id.oid()));
         out.add(row! {
             oid: extension.oid(),
             extname: extension.name,
             extowner: owner,
             extnamespace: schema,
-            extrelocatable: extension.name != PLPGSQL,
+            extrelocatable: extension.name != PLPGSQL && !is_cron,
+            extcondition: is_cron.then(|| vec![String::new(); dumped.len()]),
+            extconfig: is_cron.then_some(dumped),
             extversion: extension.version,
         });
     }

@@ -34,6 +34,7 @@ const OF_EXTENSIONS: &[&str] = &[
 /// Prefixes of functions of ours that constructs of the grammar become.
 const OWN: &[&str] = &[
     "pg_like_escape",
+    "pg_check_schedule",
     "pg_similar",
     "pg_replacement",
     "pg_get_expr",

@@ -36,6 +36,10 @@ pub(super) async fn start(
         ttl_expiration_expression = 'until', ttl_job_cron = '* * * * * *',
         ttl_delete_batch_size = 2, ttl_delete_rate_limit = 10)";
     Client::connect(up)?.query(table).await?;
+    // No slot has two runs, so a job that runs twice makes more rows than there were slots.
+    let job = "CREATE TABLE ticks AS SELECT now() AS at; CREATE EXTENSION pg_cron;
+        SELECT cron.schedule('2 seconds', 'INSERT INTO ticks VALUES (now())')";
+    Client::connect(up)?.query(job).await?;
     let started = Arc::default();
     let mut tasks = Vec::new();
     for client in 0..CLIENTS {
@@ -58,6 +62,13 @@ async fn extend(bank: Arc<Bank>, first: i64, seed: u64) {
         bank.pause(rng.random_range(1..PAUSE_MAX_MS)).await;
         let update = format!("UPDATE leases SET until = 'infinity' WHERE id = {last} RETURNING id");
         extended.extend(client.query(&update).await.into_iter().flatten().flatten().flatten());
+        let surplus =
+            "SELECT count(*) - 4 - extract(epoch FROM max(at) - min(at))::int8 / 2 FROM ticks";
+        if let Ok(rows) = client.query(surplus).await
+            && rows[0][0] > Some(0)
+        {
+            bank.trace().violation(format_args!("a job has run more often than it was due"));
+        }
         let select = format!("SELECT id FROM leases WHERE id BETWEEN {first} AND {last}");
         if let Ok(rows) = client.query(&select).await
             && !bank.a_clock_has_leapt()

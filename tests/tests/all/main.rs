@@ -22,6 +22,7 @@ mod copying;
 mod counters;
 mod counts;
 mod crash;
+mod cron;
 mod damage;
 mod definitions;
 mod disk;

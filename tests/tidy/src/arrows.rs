@@ -222,6 +222,7 @@ const GATEWAY_LAYERS: &[&str] = &[
     "session",
     "subscriber",
     "expiry",
+    "cron",
     "duties",
     "recovery",
     "pg",

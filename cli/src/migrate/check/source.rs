@@ -63,6 +63,12 @@ const WITH_GENERATED_IDENTITY: &str = "c.relkind = 'r' AND c.relpersistence = 'p
 const OF_ANY_MOVE: &[Rule] = &[
     Rule {
         effect: Effect::Blocks,
+        objects: Query("SELECT 'EXTENSION pg_cron' FROM pg_extension WHERE extname = 'pg_cron'"),
+        problem: "its jobs would run on both sides",
+        remedy: "Pass --skip 'EXTENSION pg_cron', and schedule the jobs after the cutover.",
+    },
+    Rule {
+        effect: Effect::Blocks,
         objects: Query(LARGE_OBJECTS),
         problem: "large objects are not moved",
         remedy: "Move them with pg_dump --data-only --large-objects, and pass --skip 'LARGE \

@@ -104,11 +104,12 @@ impl Executor {
         Box::pin(self.settle_large_objects(op)).await?;
         let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
         let before = self.txn.catalog();
+        let script = self.cron_script(op)?;
         let done = match op.fills() {
             Some(relation) => Box::pin(self.create_from_query(&bound, relation)).await?,
             None => {
                 let ops = op.parts(&self.txn.catalog())?;
-                if needs_transaction(op, &ops) && self.txn.is_idle() {
+                if (needs_transaction(op, &ops) || script.is_some()) && self.txn.is_idle() {
                     self.begin_implicit();
                 }
                 for part in &ops {
@@ -133,6 +134,9 @@ impl Executor {
         {
             let owner = op.maker(&self.txn.catalog(), self.privileges().role)?;
             self.create_elements(name, owner, elements).await?;
+        }
+        if let Some(script) = script {
+            self.run_script(script).await?;
         }
         if let DdlOp::Database(database) = op {
             Box::pin(self.limit_new_database(database)).await?;

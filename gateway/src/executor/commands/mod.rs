@@ -1,6 +1,7 @@
 //! Dispatches the statements that have no plan: transaction control, settings, DDL and so on.
 
 mod commit;
+pub(super) mod cron;
 mod databases;
 mod ddl;
 mod declare;

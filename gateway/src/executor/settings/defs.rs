@@ -15,6 +15,13 @@ use quorate_planner::types::interval_text::parse_interval;
 use quorate_planner::types::style::DateStyle;
 use quorate_planner::types::text::{self, cut_name};
 
+use crate::DATABASE;
+
+/// The database whose jobs of `pg_cron` are run.
+pub(crate) const CRON_DATABASE: &str = "cron.database_name";
+/// The time zone of their schedules.
+pub(crate) const CRON_ZONE: &str = "cron.timezone";
+
 /// The most bytes in a text value.
 pub(crate) const TEXT_BYTES_MAX: usize = 8 << 10;
 
@@ -164,6 +171,8 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("cpu_index_tuple_cost", Kind::Real(0.0, f64::MAX), "0.005"),
     inert("cpu_operator_cost", Kind::Real(0.0, f64::MAX), "0.0025"),
     inert("cpu_tuple_cost", Kind::Real(0.0, f64::MAX), "0.01"),
+    setting(CRON_DATABASE, Kind::Text, DATABASE),
+    setting(CRON_ZONE, Kind::Zone, "GMT"),
     inert("cursor_tuple_fraction", Kind::Real(0.0, 1.0), "0.1"),
     setting("data_directory_mode", Kind::Fixed, "0700"),
     setting("DateStyle", Kind::DateStyle, "ISO, MDY").reported(),

@@ -28,9 +28,16 @@ pub(crate) fn system_duration(
     catalog: &quorate_planner::catalog::CatalogSnapshot,
     name: &str,
 ) -> Duration {
+    Duration::from_millis(defs::millis(system_text(catalog, name)).unwrap_or(0))
+}
+
+/// The value of a setting of the cluster.
+pub(crate) fn system_text<'c>(
+    catalog: &'c quorate_planner::catalog::CatalogSnapshot,
+    name: &str,
+) -> &'c str {
     let set = catalog.access().system.0.get(name).map(String::as_str);
-    let millis = set.or(find(name).map(|def| def.default)).and_then(defs::millis);
-    Duration::from_millis(millis.unwrap_or(0))
+    set.or(find(name).map(|def| def.default)).unwrap_or_default()
 }
 
 /// The value of a setting of the cluster that is a count.

@@ -1,7 +1,8 @@
 //! Extensions. Their types, functions and operators are built in, and work in every database.
 //! `CREATE EXTENSION` records that a database has one, and the schema in which it is listed.
-//! An extension without a record counts as being in `public`.
+//! An extension without a record counts as being in `public`. Only [`cron`] has stored members.
 
+pub mod cron;
 pub(crate) mod home;
 
 use quorate_functions::REGISTRY;
@@ -43,7 +44,7 @@ const fn extension(name: &'static str, version: &'static str, comment: &'static 
 }
 
 /// The place of an extension gives its oid, so a new one is added at the end.
-pub static AVAILABLE: [Extension; 13] = [
+pub static AVAILABLE: [Extension; 14] = [
     extension(PLPGSQL, "1.0", "PL/pgSQL procedural language"),
     extension("bloom", "1.0", "bloom access method - signature file based index"),
     extension("btree_gin", "1.3", "support for indexing common datatypes in GIN"),
@@ -65,6 +66,7 @@ pub static AVAILABLE: [Extension; 13] = [
     extension("unaccent", "1.1", "text search dictionary that removes accents"),
     extension("uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
     extension("vector", "0.8.0", "vector data type and ivfflat and hnsw access methods"),
+    extension(cron::NAME, "1.6", "Job scheduler for PostgreSQL"),
 ];
 
 impl Extension {

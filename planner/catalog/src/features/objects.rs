@@ -4,7 +4,7 @@ use quorate_types::pseudo::Pseudo;
 
 use super::{Feature, Needs};
 use crate::collations::CollationDef;
-use crate::extensions::Home;
+use crate::extensions::{Home, cron};
 use crate::listed::entry::{Entry, ExtensionEntry};
 use crate::listed::{Listed, ListedDef};
 use crate::roles::{
@@ -139,8 +139,9 @@ impl Needs<'_> {
     }
 
     pub(super) fn listed(&mut self, def: &ListedDef) {
-        let ListedDef { id: _, oid: _, name: _, comment: _, body } = def;
+        let ListedDef { id: _, oid: _, name, comment: _, body } = def;
         match body {
+            Listed::Extension(_) if name.local() == cron::NAME => self.add(Feature::ScheduledSql),
             Listed::Configuration(_)
             | Listed::Dictionary(..)
             | Listed::EventTrigger(_)

@@ -97,6 +97,7 @@ const NAMES: &[(Feature, &str)] = &[
          uuid_generate_v1mc",
     ),
     (Feature::OrderedChanges, "like_escape"),
+    (Feature::ScheduledSql, "pg_check_schedule"),
 ];
 
 /// The feature that came with a built-in name; `None` for an older name, or one that is not built

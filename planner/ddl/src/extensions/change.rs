@@ -1,6 +1,6 @@
 //! Records, moves and forgets extensions.
 
-use quorate_catalog::extensions::{AVAILABLE, Extension, Home, PLPGSQL};
+use quorate_catalog::extensions::{AVAILABLE, Extension, Home, PLPGSQL, cron};
 use quorate_catalog::listed::{Listed, ListedDef, ListedKind};
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::names::reader::DropOptions;
@@ -104,6 +104,9 @@ fn create(
             let hint = "Recording it needs the CREATE privilege on the database.";
             change.notices.push(notice(message).with_hint(hint));
         }
+        (false, _) if name == cron::NAME => {
+            put(catalog, &definition(catalog, name, Home::Catalog, id)?, change)?;
+        }
         (false, _) => {
             schema.iter().try_for_each(|schema| check_room(catalog, name, schema))?;
             let home = schema.as_ref().map_or(Ok(Home::Catalog), |name| home(catalog, name))?;
@@ -134,6 +137,7 @@ fn check_drop(
         _ if is_recorded => Ok(None),
         Some(_) => Ok(Some(stays())),
         // Earlier releases did not record the extensions that were created.
+        None if name == cron::NAME && !if_exists => Err(missing(name)),
         None if name == PLPGSQL || !if_exists && Extension::named(name).is_some() => {
             Ok(Some(stays()))
         }
@@ -173,8 +177,8 @@ impl ExtensionOp {
                 }
                 Ok(())
             }
-            Self::SetSchema(name, _) if name == PLPGSQL => {
-                Err(SqlError::unsupported("moving the extension plpgsql"))
+            Self::SetSchema(name, _) if name == PLPGSQL || name == cron::NAME => {
+                Err(SqlError::unsupported(format_args!("moving the extension {name}")))
             }
             Self::SetSchema(name, schema) => {
                 Extension::named(name).ok_or_else(|| missing(name))?;

@@ -2,8 +2,10 @@
 //! with that schema, so after a restore a user's object of the same name would run in their place.
 
 use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row};
+use quorate_catalog::extensions::cron;
 use quorate_catalog::meanings::added::is_added_since;
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, TypeDef};
 use quorate_proto::MIXED_FORMAT_MIN;
@@ -65,6 +67,25 @@ pub(crate) fn check_new_names(
         }
     }
     Ok(())
+}
+
+/// Checks that a change neither drops nor renames a member of `pg_cron`.
+pub(crate) fn check_cron_stays(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<()> {
+    if catalog.extension(cron::NAME).is_none() {
+        return Ok(());
+    }
+    let members =
+        |of: &CatalogSnapshot| Vec::from_iter(of.cron_relations().chain(of.cron_routines()));
+    let changed = after(catalog, change)?;
+    let left = members(&changed);
+    match members(catalog).into_iter().find(|id| !left.contains(id)) {
+        Some(id) if changed.extension(cron::NAME).is_some() => {
+            let message = format!("extension {} requires {}", cron::NAME, catalog.described(id));
+            Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_hint("You can drop the extension instead."))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks that a schema has room for the members of an extension.

@@ -1,6 +1,7 @@
-//! The rights that statements on extensions need. Every extension is trusted: its code is built in.
+//! The rights that statements on extensions need. Every extension but `pg_cron` is trusted: its
+//! code is built in.
 
-use quorate_catalog::extensions::PLPGSQL;
+use quorate_catalog::extensions::{PLPGSQL, cron};
 use quorate_catalog::roles::{Rights, Sort, not_owner};
 use quorate_types::error::{SqlError, SqlState};
 
@@ -25,11 +26,19 @@ impl Needs<'_> {
 
     pub(crate) fn extension(&mut self, op: &ExtensionOp) {
         match op {
+            ExtensionOp::Create(new)
+                if new.name == cron::NAME && self.catalog.extension(cron::NAME).is_none() =>
+            {
+                self.superuser("permission denied to create extension \"pg_cron\"");
+            }
             // With `IF NOT EXISTS`, the statement does nothing for a role without the right.
             ExtensionOp::Create(new) if new.if_not_exists || new.name == PLPGSQL => {}
             ExtensionOp::Create(new) => self.creates_extension(&new.name),
             ExtensionOp::Drop { names, .. } => {
                 names.iter().for_each(|name| self.owns_extension(name));
+                if names.iter().any(|name| name == cron::NAME) {
+                    self.superuser("permission denied to drop extension \"pg_cron\"");
+                }
             }
             ExtensionOp::SetSchema(name, schema) => {
                 if self.catalog.extension(name).is_none() {

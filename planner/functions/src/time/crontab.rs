@@ -2,9 +2,16 @@
 
 use std::str::FromStr;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, FixedOffset, TimeZone, Utc};
+use chrono_tz::Tz;
 use croner::Cron;
+use quorate_types::Zone;
+use quorate_types::datetime::SECOND;
 use quorate_types::error::{SqlError, SqlState};
+use quorate_types::keyenc::Datum;
+
+use crate::cast::string;
+use crate::registry::Registry;
 
 /// Minute, hour, day of the month, month and day of the week.
 const FIELDS: usize = 5;
@@ -19,10 +26,54 @@ fn invalid(line: &str, why: &str) -> SqlError {
 /// # Errors
 /// `22023` if the line is invalid.
 pub fn next_time(line: &str, after: u64) -> Result<Option<u64>, SqlError> {
+    next_in(line, after, &Utc)
+}
+
+fn next_in(line: &str, after: u64, zone: &impl TimeZone) -> Result<Option<u64>, SqlError> {
     let cron = Cron::from_str(line).map_err(|error| invalid(line, &error.to_string()))?;
-    let after = DateTime::<Utc>::from_timestamp(after.cast_signed(), 0).unwrap_or_default();
-    let next = cron.find_next_occurrence(&after, false).ok();
+    let after = DateTime::from_timestamp(after.cast_signed(), 0).unwrap_or_default();
+    let next = cron.find_next_occurrence(&after.with_timezone(zone), false).ok();
     Ok(next.and_then(|next| u64::try_from(next.timestamp()).ok()))
+}
+
+/// Like [`next_time`], for the schedule of a job of `pg_cron`. That may be a number of seconds, and
+/// has `$` for the last day of a month.
+///
+/// # Errors
+/// `22023` if the schedule is invalid, `0A000` for `@reboot`.
+pub fn next_of_job(schedule: &str, after: u64, zone: Zone) -> Result<Option<u64>, SqlError> {
+    let wrong = || {
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid schedule: {schedule}"))
+            .with_hint("Use cron format (e.g. 5 4 * * *), or interval format '[1-59] seconds'")
+    };
+    let line = match schedule.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
+        [count, "second" | "seconds"] => {
+            let step = count.parse().ok().filter(|step: &u64| (1..60).contains(step));
+            return step.map(|step| Some((after / step + 1) * step)).ok_or_else(wrong);
+        }
+        ["@reboot" | "@restart"] => {
+            return Err(SqlError::unsupported(format_args!("the schedule {schedule}"))
+                .with_hint("A cluster does not restart as a whole."));
+        }
+        ["@midnight"] => String::from("@daily"),
+        [name] => name.to_owned(),
+        [minute, hour, day, month, weekday] => {
+            as_vixie_reads(&format!("{minute} {hour} {} {month} {weekday}", day.replace('$', "L")))
+        }
+        _ => return Err(wrong()),
+    };
+    let offset = || zone.offset_at(after.cast_signed() * SECOND) / SECOND;
+    match zone.name().parse::<Tz>() {
+        Ok(zone) => next_in(&line, after, &zone),
+        Err(_) => next_in(&line, after, &FixedOffset::east_opt(offset() as i32).ok_or_else(wrong)?),
+    }
+    .map_err(|_| wrong())
+}
+
+pub(crate) fn define(all: &mut Registry) {
+    all.add("pg_check_schedule(text) bool", |_, v| {
+        next_of_job(string(&v[0])?, 0, Zone::utc()).map(|_| Datum::Bool(true))
+    });
 }
 
 /// The line that a new schedule stores.
@@ -35,15 +86,19 @@ pub fn next_time(line: &str, after: u64) -> Result<Option<u64>, SqlError> {
 /// `22023` if the line is invalid, or names no time after `now`.
 pub fn to_store(line: &str, now: u64) -> Result<String, SqlError> {
     next_time(line, now)?;
-    let stored = match line.split_whitespace().collect::<Vec<_>>()[..] {
+    let stored = as_vixie_reads(line);
+    match next_time(&stored, now)? {
+        Some(_) => Ok(stored),
+        None => Err(invalid(line, "that time never comes")),
+    }
+}
+
+fn as_vixie_reads(line: &str) -> String {
+    match line.split_whitespace().collect::<Vec<_>>()[..] {
         [minute, hour, day, month, weekday] if needs_both(day, weekday) => {
             format!("{minute} {hour} {day} {month} +{weekday}")
         }
         _ => line.to_owned(),
-    };
-    match next_time(&stored, now)? {
-        Some(_) => Ok(stored),
-        None => Err(invalid(line, "that time never comes")),
     }
 }
 

@@ -69,6 +69,7 @@ fn unit_of(text: &str, ty: PgType) -> SqlResult<&'static str> {
 }
 
 pub(crate) fn define(all: &mut Registry) {
+    crontab::define(all);
     all.add(
         [
             "date_trunc(text, timestamp) timestamp",
