@@ -5,6 +5,7 @@ use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use futures::FutureExt as _;
 use quorate_gateway::Gateway;
 use quorate_gateway::duties::Duties;
 use quorate_planner::catalog::roles::FIRST_NAME;
@@ -189,8 +190,17 @@ impl Serving {
             let console = console.map(|config| quorate_console::routes(gateway.clone(), config));
             let probed = node.clone();
             let why_not_ready = move || probed.why_not_ready();
-            let health =
-                quorate_gateway::http::routes(gateway.clone(), node.clone(), why_not_ready);
+            let asked = node.clone();
+            let until_spare = move || {
+                let node = asked.clone();
+                async move { node.until_spare().await }.boxed()
+            };
+            let health = quorate_gateway::http::routes(
+                gateway.clone(),
+                node.clone(),
+                why_not_ready,
+                until_spare,
+            );
             routes.get_or_init(|| health.merge(console.unwrap_or_default()));
             others.push(http);
         }

@@ -1,5 +1,5 @@
-//! Health and metrics over HTTP: `/health` for load balancers, `/health/live` and `/health/ready`
-//! for orchestrators, `/metrics` for Prometheus.
+//! Health and metrics over HTTP: `/health` for load balancers, `/health/live`, `/health/ready`
+//! and `/health/stop` for orchestrators, `/metrics` for Prometheus.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -77,12 +77,18 @@ pub fn routes(
     gateway: Arc<Gateway>,
     node: Arc<dyn NodeService>,
     why_not_ready: impl Fn() -> Option<&'static str> + Clone + Send + Sync + 'static,
+    until_spare: impl Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static,
 ) -> Router {
     let ready = async move |state| match why_not_ready() {
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
         None => health(state).await.into_response(),
     };
     let routes = Router::new().route("/health", get(health)).route("/health/ready", get(ready));
+    let stop = async move || {
+        until_spare().await;
+        "ok\n"
+    };
+    let routes = routes.route("/health/stop", get(stop));
     routes.route("/metrics", get(guarded_metrics)).with_state(Shared { gateway, node })
 }
 

@@ -9,8 +9,9 @@ nodes: 3
 secret: ""
 
 # Spread the pods over zones, and the replicas of each range too. This needs Kubernetes 1.35, which
-# gives a pod the zone of its machine as a label. Without it, only the machines differ.
-zones: true
+# gives a pod the zone of its machine as a label; "auto" is true from there on. Without it, only the
+# machines differ.
+zones: auto
 
 storage:
   size: 100Gi
@@ -21,8 +22,11 @@ resources:
   requests: {cpu: 2, memory: 8Gi}
   limits: {memory: 8Gi}
 
-# How long a restarted node has to be ready, and to catch up, before the next one stops.
+# How long a restarted node has to be ready before the next one stops.
 minReadySeconds: 30
+
+# How long a deleted pod may take to stop. It waits while some range needs it for its majority.
+stopSeconds: 600
 
 clusterDomain: cluster.local
 serviceAccountName: ""

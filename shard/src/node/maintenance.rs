@@ -96,8 +96,10 @@ impl Node {
         let successor = self.clone();
         let collector = self.clone();
         let watcher = self.clone();
+        let starter = self.clone();
         let mut tasks = vec![
             runtime::spawn(async move { watcher.watch_outages().await }),
+            runtime::spawn(async move { starter.get_ready().await }),
             runtime::spawn(async move { collector.end_graces_on().await }),
             runtime::spawn(async move { successor.replace_predecessors().await }),
             runtime::spawn(async move { keeper.keep().await }),

@@ -46,6 +46,7 @@ mod open_error;
 mod outages;
 mod pinger;
 mod placement;
+mod readiness;
 mod recovery;
 mod rejoin;
 mod releases;
@@ -246,8 +247,7 @@ pub struct Node {
     restart: Notify,
     /// Held while addresses or a recovery are persisted: the newest are written last.
     saving: tokio::sync::Mutex<()>,
-    /// Some range has no majority on the nodes that answer this one.
-    sees_lost_ranges: std::sync::atomic::AtomicBool,
+    readiness: readiness::Readiness,
 }
 
 impl std::fmt::Debug for Node {

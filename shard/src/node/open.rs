@@ -234,7 +234,7 @@ impl Node {
             tasks: Mutex::new(Vec::new()),
             restart: Notify::new(),
             saving: tokio::sync::Mutex::default(),
-            sees_lost_ranges: Default::default(),
+            readiness: Default::default(),
         });
         node.connector.adopt(&[node.info()]);
         let weak: Weak<Self> = Arc::downgrade(&node);

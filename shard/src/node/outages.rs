@@ -1,7 +1,6 @@
 //! Says in the log which nodes do not answer, and which ranges have lost their majority with them.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_proto::pb::node_response::Body as Answer;
@@ -41,7 +40,6 @@ impl Node {
                      nodes again, or run `quorate admin recover` if those are lost for good"
                 );
             }
-            self.sees_lost_ranges.store(!found.is_empty(), Ordering::Relaxed);
             stopped = found;
         }
     }

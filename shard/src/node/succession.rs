@@ -1,8 +1,6 @@
 //! A node that joins with an empty folder at the address of a member replaces that member (rule
 //! N8). It has a new id, so it never votes or acknowledges in the name of the old one.
 
-use std::sync::atomic::Ordering;
-
 use prost::Message as _;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
@@ -33,22 +31,6 @@ pub(super) fn predecessors(joined: &pb::JoinResponse, addr: &str) -> Vec<u64> {
 }
 
 impl Node {
-    /// Why the node must not count as ready, although it may serve: stopping another one now could
-    /// take the majority of some range.
-    pub fn why_not_ready(&self) -> Option<&'static str> {
-        if !self.raft.inside() {
-            return Some("the other nodes have not admitted this one yet");
-        }
-        let is_replacing = !load(&*self.log).is_empty();
-        is_replacing.then(|| match self.sees_lost_ranges.load(Ordering::Relaxed) {
-            true => {
-                "a range has lost its majority, so the node that this one replaces cannot leave; \
-                 if its other replicas are lost for good, run `quorate admin recover`"
-            }
-            false => "the replicas of the node that this one replaces are being rebuilt",
-        })
-    }
-
     /// Has the predecessors leave, and ends when they are removed.
     pub(super) async fn replace_predecessors(&self) {
         let ids = load(&*self.log);

@@ -1,6 +1,6 @@
 //! Nodes that all start with the same flags, as under an orchestrator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};
 use std::time::Duration;
 
@@ -79,8 +79,57 @@ async fn each_node_comes_back_empty_in_turn_and_no_commit_is_lost() {
     assert_eq!(cluster_ids(&cluster).await, first_ids);
     let client = bank::connect(&cluster.url(2)).await.expect("it answers");
     let members = "SELECT count(*) || ' ' || (min(node) > 3) FROM (SHOW NODES)";
-    assert_eq!(text(&client, members).await, "3 true");
+    let is_so = async || text(&client, members).await == "3 true";
+    wait_until_async("the replaced nodes have left", PATIENCE, is_so).await;
     client.batch_execute("DECOMMISSION NODE 1").await.expect("it has left already");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_is_ready_when_it_has_caught_up_although_a_range_is_lost() {
+    let _permit = permit::busy().await;
+    let args = ["--http-addr", "127.0.0.1:0"].map(String::from).into();
+    let mut cluster = Cluster::of_equals(&Options { args, ..Options::default() }.steady());
+    (0..3).for_each(|index| cluster.spawn(index));
+    assert!(init(cluster.rpc_addr(0), "3m").status.success());
+    cluster.wait_until_replicated(PATIENCE).await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let tables = "CREATE TABLE t (v text); CREATE TABLE lost (n int) WITH (replicas = 1)";
+    client.batch_execute(tables).await.expect("they are created");
+    let node = cluster.status(2).await.expect("it answers").node.expect("a node").node_id;
+    let its_range = "FROM (SHOW RANGES FROM TABLE lost)";
+    wait_until_async("the table has a range on one node", PATIENCE, async || {
+        let range = text(&client, &format!("SELECT min(range)::text {its_range}")).await;
+        let _ = client.batch_execute(&format!("ALTER RANGE {range} RELOCATE TO ({node})")).await;
+        text(&client, &format!("SELECT max(tables || replicas) {its_range}")).await
+            == format!("lost{node}")
+    })
+    .await;
+
+    cluster.kill(1);
+    let fill = "INSERT INTO t SELECT repeat(md5(g::text), 30) FROM generate_series(1, 5000) g";
+    for _ in 0..4 {
+        client.batch_execute(fill).await.expect("two nodes are enough");
+    }
+    let applied = async |cluster: &Cluster, index| {
+        let ranges = cluster.status(index).await.expect("it answers").ranges.into_iter();
+        BTreeMap::from_iter(ranges.filter_map(|of| Some((of.descriptor?.range_id, of.applied))))
+    };
+    let missed = applied(&cluster, 0).await;
+    cluster.restart(1);
+    wait_until_ready(&cluster, 1).await;
+    let own = applied(&cluster, 1).await;
+    assert!(
+        missed.iter().all(|(range, index)| own.get(range) >= Some(index)),
+        "{own:?} {missed:?}"
+    );
+
+    cluster.kill(2);
+    std::fs::remove_dir_all(cluster.data_dir(2)).expect("it is emptied");
+    cluster.spawn(2);
+    wait_until_ready(&cluster, 2).await;
+    cluster.kill(1);
+    let count = async || client.query_one("SELECT count(*) FROM t", &[]).await.is_ok();
+    wait_until_async("the new node makes a majority", PATIENCE, count).await;
 }
 
 /// The forwarder stands for a name that still has its old address when it is first resolved.

@@ -19,6 +19,15 @@ app.kubernetes.io/component: node
 {{- end -}}
 {{- end }}
 
+{{/* Kubernetes gives a pod the zone of its machine as a label from 1.35 on. */}}
+{{- define "quorate.hasZones" -}}
+{{- if eq (toString .Values.zones) "auto" -}}
+{{ if semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version }}true{{ end }}
+{{- else if .Values.zones -}}
+true
+{{- end -}}
+{{- end }}
+
 {{- define "quorate.pod" -}}
 enableServiceLinks: false
 automountServiceAccountToken: false

@@ -1,9 +1,9 @@
 {{- /* Not a hook: `helm install --wait` runs those after the nodes are ready, which needs this. */ -}}
-{{- if .Release.IsInstall }}
+# Each revision has its own, because an upgrade may have to repair an installation that has failed.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-init
+  name: {{ .Release.Name }}-init{{ if .Release.IsUpgrade }}-{{ .Release.Revision }}{{ end }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
 spec:
   template:
@@ -22,4 +22,3 @@ spec:
             - --timeout=10m
           volumeMounts:
             - {name: certs, mountPath: /etc/quorate/certs, readOnly: true}
-{{- end }}

@@ -20,14 +20,14 @@ spec:
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
       serviceAccountName: {{ .Values.serviceAccountName | default "default" }}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ .Values.stopSeconds }}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {{- include "quorate.nodeLabels" . | nindent 18 }}
-      {{- if .Values.zones }}
+      {{- if include "quorate.hasZones" . }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -49,7 +49,7 @@ spec:
             - --advertise-sql-addr=$(POD).{{ include "quorate.domain" . }}:26257
             - --advertise-rpc-addr=$(POD).{{ include "quorate.domain" . }}:26258
             - --join={{ include "quorate.seeds" . }}
-            {{- if .Values.zones }}
+            {{- if include "quorate.hasZones" . }}
             - --locality=zone=$(ZONE)
             {{- end }}
             {{- range .Values.args }}
@@ -67,6 +67,10 @@ spec:
             - {name: sql, containerPort: 26257}
             - {name: rpc, containerPort: 26258}
             - {name: https, containerPort: 8080}
+          # Kubernetes may delete a pod while another is not ready. The node then waits for that one.
+          lifecycle:
+            preStop:
+              httpGet: {scheme: HTTPS, port: 8080, path: /health/stop}
           livenessProbe:
             httpGet: {scheme: HTTPS, port: https, path: /health/live}
             periodSeconds: 10
