@@ -82,6 +82,11 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "A backup has failed."}
+      - alert: QuorateOldBackupsStay
+        expr: increase(quorate_backup_retention_failures_total[1d]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "A schedule could not delete its old backups: see SHOW SCHEDULES."}
       - alert: QuoratePreparedTransactionForgotten
         expr: max(quorate_prepared_oldest_seconds) > 300
         for: 1m

@@ -13,6 +13,7 @@
 pub mod anomalies;
 pub mod bank;
 pub mod binary;
+pub mod blobs;
 pub mod bucket;
 pub mod cluster;
 pub mod drivers;

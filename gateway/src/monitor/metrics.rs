@@ -164,6 +164,9 @@ impl Scrape {
         }
         let failed = count(&gateway.backups.failures) as f64;
         scrape.counter("backup_failures", "Backups that have failed on this node.", failed);
+        let failed = count(&gateway.backups.retention_failures) as f64;
+        let help = "Runs of a schedule on this node that could not delete its old backups.";
+        scrape.counter("backup_retention_failures", help, failed);
         let newest = Timestamp(count(&gateway.backups.newest)).to_duration().as_secs_f64();
         let help = "The newest backup made here or by a schedule, in seconds since 1970; or 0.";
         scrape.gauge("backup_timestamp_seconds", help, newest);

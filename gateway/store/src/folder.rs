@@ -142,6 +142,7 @@ impl Store for Folder {
         let mut sizes = BTreeMap::new();
         for name in names(&path).await? {
             match fs::metadata(path.join(&name)).await {
+                Ok(file) if file.is_dir() => {}
                 Ok(file) => sizes.extend([(name, file.len())]),
                 // A running backup has renamed its temporary file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -2,10 +2,12 @@
 //! node's file system, `Objects` are in a bucket.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
-mod credentials;
+mod azure;
 pub mod files;
 pub mod folder;
+mod google;
 mod objects;
+mod s3;
 pub mod sealed;
 
 use std::collections::BTreeMap;
@@ -106,7 +108,7 @@ pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
             }
             _ => return Err(invalid(String::from("it names no folder of this node"))),
         },
-        "s3" => Arc::new(Objects::open(&parsed)?),
+        "s3" | "gs" | "azure" => Arc::new(Objects::open(&parsed)?),
         scheme => {
             return Err(SqlError::unsupported(format_args!("a backup at a url of {scheme}:")));
         }
@@ -116,7 +118,12 @@ pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
 
 /// Whether a URL asks for the credentials of the node's platform.
 pub fn has_implicit_credentials(url: &str) -> bool {
-    Url::parse(url).is_ok_and(|url| url.query() == Some(credentials::IMPLICIT))
+    Url::parse(url).is_ok_and(|url| url.query() == Some(objects::IMPLICIT))
+}
+
+/// Whether a URL names a store other than a folder or S3.
+pub fn is_of_other_cloud(url: &str) -> bool {
+    Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "gs" | "azure"))
 }
 
 /// The folders of all backups, the oldest first, including interrupted ones.

@@ -1,4 +1,4 @@
-//! Backups in a bucket of an S3-like store.
+//! Backups in a bucket of S3, Google Cloud Storage or Azure.
 //!
 //! A statement names only the bucket; the credentials and the endpoint come from the node's
 //! environment. So no secret passes through SQL, where it would be logged, and SQL users cannot
@@ -6,20 +6,22 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{ClientOptions, Error, ObjectStore, ObjectStoreExt as _, RetryConfig};
 use quorate_types::error::{SqlError, SqlState};
 use url::Url;
 
-use crate::Store;
-use crate::credentials::{IMPLICIT, with_credentials};
+use crate::s3::SingleDeletes;
+use crate::{Store, azure, google, s3};
 
+/// The query of a URL that asks for the platform's credentials.
+pub(crate) const IMPLICIT: &str = "auth=implicit";
 /// How long one request to an object store may take, including its file.
 const OBJECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a failing request to an object store is retried.
@@ -30,12 +32,46 @@ const RETRIES: usize = 6;
 /// A bucket, or a prefix within one.
 #[derive(Debug)]
 pub struct Objects {
-    bucket: AmazonS3,
+    bucket: Arc<dyn ObjectStore>,
+    single_deletes: Option<SingleDeletes>,
     prefix: Path,
 }
 
+/// What the client of any store is made of.
+pub(crate) struct Location<'a> {
+    pub url: &'a Url,
+    pub bucket: &'a str,
+    /// Reads a variable of the environment.
+    pub setting: &'a dyn Fn(&str) -> Option<String>,
+    pub retry: RetryConfig,
+}
+
+impl Location<'_> {
+    /// The first of some variables that is set, with its name.
+    pub fn first<'n>(&self, names: &[&'n str]) -> Option<(&'n str, String)> {
+        names.iter().find_map(|name| Some((*name, (self.setting)(name)?)))
+    }
+
+    /// The endpoint that a variable names, and the options of a client for it.
+    pub fn endpoint(&self, names: &[&str]) -> Result<(Option<String>, ClientOptions), SqlError> {
+        let named = self.first(names).map(|(name, text)| endpoint(name, &text)).transpose()?;
+        let is_plain = named.as_ref().is_some_and(|url| url.starts_with("http://"));
+        let options = ClientOptions::new().with_timeout(OBJECT_REQUEST_TIMEOUT);
+        Ok((named, options.with_allow_http(is_plain)))
+    }
+
+    /// `42501`, with the variables that would help.
+    pub fn no_key(&self, variables: &str) -> SqlError {
+        let message = format!("this node has no key for \"{}\"", self.url);
+        SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(format!(
+            "Start it with {variables} in its environment, or end the url with ?{IMPLICIT} for \
+             the role of its pod or machine."
+        ))
+    }
+}
+
 impl Objects {
-    /// Opens the destination of an `s3:` URL.
+    /// Opens the destination of an `s3:`, `gs:` or `azure:` URL.
     ///
     /// # Errors
     /// `22023` if the URL names no bucket or an environment variable is invalid; `42501` if the
@@ -74,26 +110,14 @@ impl Objects {
             retry_timeout: OBJECT_RETRY_TIMEOUT,
             ..RetryConfig::default()
         };
-        let builder = AmazonS3Builder::new().with_bucket_name(bucket).with_retry(retry);
-        let mut builder = with_credentials(builder, url, &setting)?;
-        let first = |names: [&'static str; 2]| {
-            names.into_iter().find_map(|name| Some((name, setting(name)?)))
+        let location = Location { url, bucket, setting: &setting, retry };
+        let (bucket, single_deletes): (Arc<dyn ObjectStore>, _) = match url.scheme() {
+            "gs" => (Arc::new(google::open(&location)?), None),
+            "azure" => (Arc::new(azure::open(&location)?), None),
+            _ => s3::open(&location)
+                .map(|(bucket, deletes)| (Arc::new(bucket) as _, Some(deletes)))?,
         };
-        if let Some((name, region)) = first(["AWS_REGION", "AWS_DEFAULT_REGION"]) {
-            let is_host = Url::parse(&format!("https://s3.{region}.amazonaws.com")).is_ok();
-            if !is_name(&region) || !is_host {
-                return Err(invalid_variable(name, "it must be a region such as us-east-1"));
-            }
-            builder = builder.with_region(region);
-        }
-        let mut options = ClientOptions::new().with_timeout(OBJECT_REQUEST_TIMEOUT);
-        if let Some((name, text)) = first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
-            let endpoint = endpoint(name, &text)?;
-            options = options.with_allow_http(endpoint.starts_with("http://"));
-            builder = builder.with_endpoint(endpoint);
-        }
-        let bucket = builder.with_client_options(options).build();
-        Ok(Self { bucket: bucket.map_err(|error| invalid(&error.to_string()))?, prefix })
+        Ok(Self { bucket, single_deletes, prefix })
     }
 
     fn path(&self, folder: &str, file: &str) -> Path {
@@ -110,7 +134,7 @@ pub(crate) fn invalid_variable(name: &str, why: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn is_name(text: &str) -> bool {
+pub(crate) fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
 }
 
@@ -181,9 +205,16 @@ impl Store for Objects {
 
     async fn delete(&self, folder: &str, file: &str) -> Result<(), SqlError> {
         let path = self.path(folder, file);
+        let single = match &self.single_deletes {
+            Some(deletes) => match deletes.delete(&path).await {
+                Ok(()) => return Ok(()),
+                Err(why) => format!(" ({why})"),
+            },
+            None => String::new(),
+        };
         match self.bucket.delete(&path).await {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(failed("delete", &path, &error)),
+            Err(error) => Err(failed(&format!("delete{single}"), &path, &error)),
         }
     }
 
@@ -211,13 +242,19 @@ fn failed(what: &str, path: &Path, error: &Error) -> SqlError {
         _ if has_status(507) => SqlState::DISK_FULL,
         _ => SqlState::IO_ERROR,
     };
-    SqlError::new(state, format!("could not {what} \"/{path}\" in the bucket: {error}"))
+    // The query of a request may have a signature.
+    let words = text.split(' ').map(|word| match word.split_once('?') {
+        Some((url, _)) if url.contains("://") => url,
+        _ => word,
+    });
+    let text = Vec::from_iter(words).join(" ");
+    SqlError::new(state, format!("could not {what} \"/{path}\" in the bucket: {text}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::credentials::{KEY_ID, SECRET_KEY, TOKEN};
+    use crate::s3::{KEY_ID, SECRET_KEY, TOKEN};
 
     fn open(url: &str, settings: &[(&str, &str)]) -> Result<Objects, SqlError> {
         let url = Url::parse(url).expect("a url");
@@ -320,6 +357,59 @@ mod tests {
             // The library asks at most ten times a second.
             while seen.lock().unwrap().1.pop().is_none_or(|token| Some(token) == first) {
                 place.folders().await.unwrap();
+            }
+        }
+        server.abort();
+    }
+
+    #[test]
+    fn google_and_azure_need_a_key_or_the_request_for_the_platform() {
+        let account = ("AZURE_STORAGE_ACCOUNT", "shop");
+        for (url, settings) in [("gs://b", &[][..]), ("azure://b", &[account])] {
+            let error = open(url, settings).expect_err(url);
+            assert_eq!(error.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{url}");
+        }
+        let key = ("AZURE_STORAGE_KEY", "a2V5");
+        for (url, wrong) in [
+            ("gs://b", ("GOOGLE_APPLICATION_CREDENTIALS", "/dev/null")),
+            ("gs://b", ("GOOGLE_STORAGE_ENDPOINT", "hidden:1")),
+            ("azure://b", ("AZURE_STORAGE_ACCOUNT", "hidden.example/")),
+            ("azure://b", ("AZURE_STORAGE_KEY", "hidden?")),
+            ("azure://b", ("AZURE_STORAGE_ENDPOINT", "http://hidden@h")),
+        ] {
+            let error = open(url, &[wrong, account, key]).expect_err(wrong.0);
+            assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE, "{wrong:?}");
+            assert!(
+                error.message.contains(wrong.0) && !error.message.contains("hidden"),
+                "{error}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn no_error_has_a_signature() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let refusing = axum::Router::new().fallback(async || axum::http::StatusCode::FORBIDDEN);
+        let server = tokio::spawn(axum::serve(listener, refusing).into_future());
+        let settings = [
+            (KEY_ID, "hidden"),
+            (SECRET_KEY, "secret"),
+            ("AWS_ENDPOINT_URL", &*address),
+            ("AZURE_STORAGE_ACCOUNT", "shop"),
+            ("AZURE_STORAGE_SAS_TOKEN", "sv=1&sig=hidden"),
+            ("AZURE_STORAGE_ENDPOINT", &*address),
+        ];
+        for url in ["s3://b/c", "azure://b/c"] {
+            let place = open(url, &settings).unwrap();
+            for error in [
+                place.folders().await.unwrap_err(),
+                place.put("f", "a", Bytes::new()).await.unwrap_err(),
+                place.get("f", "a").await.unwrap_err(),
+                place.delete("f", "a").await.unwrap_err(),
+            ] {
+                assert_eq!(error.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{error}");
+                assert!(!error.message.contains("hidden"), "{error}");
             }
         }
         server.abort();

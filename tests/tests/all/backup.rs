@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_tests::bank::{self, Bank, History, sqlstate};
+use quorate_tests::blobs::Blobs;
 use quorate_tests::bucket::Bucket;
 use quorate_tests::cluster::{self, Cluster, Demo, Options};
 use quorate_tests::permit;
@@ -143,6 +144,50 @@ async fn a_schedule_deletes_its_old_backups_and_no_others() {
         run(&format!("RESTORE TABLE t FROM '{url}'")).await;
     }
     assert_eq!(std::fs::read_dir(folder.path()).expect("the folder is there").count(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_in_each_cloud_keeps_foreign_files_and_shows_its_failures() {
+    let _permit = permit::light().await;
+    let blobs = Blobs::serve().await;
+    let cluster =
+        Cluster::start(Options { env: blobs.env(), ..Options::replicated(1, 1) }.steady()).await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let run = async |sql: &str| client.batch_execute(sql).await.expect(sql);
+    run("CREATE TABLE t AS SELECT 7 AS a").await;
+    for url in ["gs://gs/b?auth=implicit", "azure://azure/b", "s3://s3/b"] {
+        let bucket = &url[..url.find(':').expect("a scheme")];
+        let folders_with = |file: &str| {
+            let objects = blobs.objects.lock();
+            let paths = objects.all.keys().filter(|path| path.starts_with(bucket));
+            Vec::from_iter(paths.filter_map(|path| Some(path.strip_suffix(file)?.to_owned())))
+        };
+        blobs.objects.lock().locked = Some(bucket.to_owned());
+        let rule = "RECURRING '* * * * * *' FULL BACKUP ALWAYS KEEP LAST 1";
+        run(&format!("CREATE SCHEDULE s FOR BACKUP INTO '{url}' {rule}")).await;
+        let failed = "SELECT FROM (SHOW SCHEDULES) WHERE error LIKE 'old backups stay%'";
+        wait_until_async("deletions fail", PATIENCE, async || {
+            folders_with("SCHEDULE").len() >= 3 && client.query_one(failed, &[]).await.is_ok()
+        })
+        .await;
+        let folders = folders_with("MANIFEST");
+        let foreign = ["notes.txt", "copy/MANIFEST.old"].map(|file| folders[0].clone() + file);
+        blobs.objects.lock().all.extend(foreign.clone().map(|path| (path, "mine".into())));
+        blobs.objects.lock().locked = Some(folders[1].clone());
+        let is_gone = async || !folders_with("SCHEDULE").contains(&folders[0]);
+        wait_until_async("the backup before a locked one goes", PATIENCE, is_gone).await;
+        let mut left = Vec::from_iter(blobs.objects.lock().all.keys().cloned());
+        left.retain(|path| path.starts_with(&folders[0]));
+        assert_eq!(BTreeSet::from_iter(left), BTreeSet::from(foreign));
+        run("PAUSE SCHEDULE s").await;
+        let ended = "SELECT FROM (SHOW SCHEDULES) WHERE state = 'paused'";
+        let has_ended = async || client.query_one(ended, &[]).await.is_ok();
+        wait_until_async("no backup runs", PATIENCE, has_ended).await;
+        for sql in ["DROP SCHEDULE s", "DROP TABLE t", &format!("RESTORE TABLE t FROM '{url}'")] {
+            run(sql).await;
+        }
+        assert_eq!(client.query_one("TABLE t", &[]).await.expect("a row").get::<_, i32>(0), 7);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -29,7 +29,7 @@ use super::manifest::{Manifest, TableBackup};
 use super::selection::chosen;
 use super::store::Store;
 
-const FILE: &str = "catalog.zst";
+pub(super) const FILE: &str = "catalog.zst";
 
 /// The versions of definitions and sequences during the time that a backup covers.
 pub(super) struct CatalogHistory {

@@ -120,6 +120,8 @@ pub struct Backups {
     pub newest: AtomicU64,
     /// The number of backups that have failed here.
     pub failures: AtomicU64,
+    /// How often old backups could not be deleted here.
+    pub retention_failures: AtomicU64,
 }
 
 impl Backups {
@@ -139,6 +141,7 @@ impl Backups {
             schedules: schedules.clone(),
             newest: AtomicU64::new(0),
             failures: AtomicU64::new(0),
+            retention_failures: AtomicU64::new(0),
         })
     }
 

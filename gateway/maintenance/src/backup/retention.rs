@@ -2,11 +2,11 @@
 //!
 //! # Invariants
 //! * *Only the schedule's own backups go,* and interrupted ones of this cluster. A file in the
-//!   folder names the cluster and the schedule.
+//!   folder names the cluster and the schedule. Files that no backup writes stay.
 //! * *A backup that stays has all its bases.* Folders are deleted from the newest to the oldest,
 //!   and each loses its manifests first, so this also holds after a crash.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -141,15 +141,45 @@ pub(super) async fn apply(
     store.put(&store::name(made), OWNER_FILE, owner.clone().into()).await?;
     let Some(retention) = schedule.retention else { return Ok(()) };
     let folders = survey(&*store, (cluster, &owner), made).await?;
+    let mut outcome = Ok(());
+    let mut needed = BTreeSet::new();
+    let bases = BTreeMap::from_iter(folders.iter().map(|of| (&*of.name, of.base.as_deref())));
     for folder in expired(&folders, retention, made) {
-        // The mark goes last, so that the next run finishes an interrupted deletion.
-        store.put(folder, OWNER_FILE, owner.clone().into()).await?;
-        let mut files = Vec::from_iter(store.sizes(folder).await?.into_keys());
-        files.sort_by_key(|file| (file != PARTIAL_FILE, file != FILE, file == OWNER_FILE));
-        for file in files {
-            store.delete(folder, &file).await?;
+        if !needed.contains(folder) {
+            match delete(&*store, folder, &owner).await {
+                Ok(()) => {
+                    tracing::info!(name = schedule.name, folder, "an old backup is deleted");
+                    continue;
+                }
+                Err(error) => outcome = outcome.and(Err(error)),
+            }
         }
-        tracing::info!(name = schedule.name, folder, "an old backup is deleted");
+        needed.extend(bases[folder]);
+    }
+    outcome
+}
+
+/// Whether a backup writes a file of this name, or such a temporary file.
+fn is_own(file: &str) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
+    let is_stem = |stem: &str| stem.len() >= 8 && is_number(stem);
+    let fixed = [FILE, PARTIAL_FILE, OWNER_FILE, super::earlier::FILE];
+    match file.split('.').collect::<Vec<_>>()[..] {
+        [stem, "zst"] if is_stem(stem) => true,
+        [stem, number, "partial"] if is_number(number) => {
+            is_stem(stem) || fixed.iter().any(|name| name.split('.').next() == Some(stem))
+        }
+        _ => fixed.contains(&file),
+    }
+}
+
+async fn delete(store: &dyn Store, folder: &str, owner: &str) -> Result<(), SqlError> {
+    // The mark goes last, so that the next run finishes an interrupted deletion.
+    store.put(folder, OWNER_FILE, owner.to_owned().into()).await?;
+    let mut files = Vec::from_iter(store.sizes(folder).await?.into_keys().filter(|of| is_own(of)));
+    files.sort_by_key(|file| (file != PARTIAL_FILE, file != FILE, file == OWNER_FILE));
+    for file in files {
+        store.delete(folder, &file).await?;
     }
     Ok(())
 }
@@ -200,6 +230,18 @@ mod tests {
         assert_eq!(left("Fi?FFF", Some(1), None), "Fi?..F");
         assert_eq!(left("rFri", Some(1), None), "..ri");
         assert_eq!(left("FF", None, Some(u64::MAX / DAY_S)), "FF");
+    }
+
+    #[test]
+    fn only_the_files_of_a_backup_are_its_own() {
+        for own in
+            ["MANIFEST", "catalog.zst", "00000012.zst", "00000012.3.partial", "PARTIAL.0.partial"]
+        {
+            assert!(is_own(own), "{own}");
+        }
+        for other in ["notes.txt", "1.zst", "MANIFEST.old", "00000012.zst.md5", "a.1.partial"] {
+            assert!(!is_own(other), "{other}");
+        }
     }
 
     proptest! {

@@ -88,6 +88,7 @@ impl Backups {
                 Err(_) => None,
             };
             if let Some(error) = &not_deleted {
+                backups.retention_failures.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(%error, name = schedule.name, "old backups are not deleted");
             }
             if let Err(error) =

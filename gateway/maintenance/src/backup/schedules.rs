@@ -164,6 +164,10 @@ impl Schedules {
         if schedule.retention.is_some() || store::has_implicit_credentials(&schedule.url) {
             self.cluster.require(Feature::Retention).await?;
         }
+        if store::is_of_other_cloud(&schedule.url) {
+            // Until then, a node of an earlier release may run the schedule.
+            self.cluster.require(Feature::Claims).await?;
+        }
         Ok((self.store_schedule(schedule).await?, warnings))
     }
 
