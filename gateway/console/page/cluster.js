@@ -36,11 +36,22 @@ function summary({ nodes, ranges, rates, moves }) {
 const FAILURES_SHOWN = 5;
 
 // The panels about what is wrong. A healthy cluster has none.
-function trouble({ ranges, statements }) {
+function trouble({ ranges, statements, schedules, subscriptions, jobs }) {
+  const failing = (report, page, name) =>
+    (report.rows ?? []).filter((row) => row.error).map((row) => ({ page, name: name(row), error: row.error }));
+  const work = [
+    ...failing(schedules, "jobs", (row) => `schedule ${row.name}`),
+    ...failing(subscriptions, "replication", (row) => `subscription ${row.name} of ${row.database}`),
+    ...failing({ rows: jobs.rows?.filter((job) => job.state === "active") }, "jobs", (row) => row.description),
+  ];
   const troubled = (ranges.rows ?? []).filter((range) => range.state !== "ok");
   const failed = (statements.rows ?? []).filter((row) => row.failures > 0).sort((a, b) => b.failures - a.failures);
   return [
     troubled.length > 0 && panel("Ranges in trouble", { rows: troubled }, (rows) => rangeTable(rows, "bytes")),
+    work.length > 0 && panel("Failing background work", { rows: work }, (rows) => table(rows, [
+      ["Work", (row) => link([row.page], row.name), "time"],
+      ["Error", (row) => row.error, "wide"],
+    ])),
     failed.length > 0 && panel("Failed statements", { rows: failed.slice(0, FAILURES_SHOWN) }, (rows) => table(rows, [
       ["Statement", (row) => html("div", { class: "clipped" }, row.statement), "code wide"],
       ["Failures", (row) => count(row.failures), "number"],
@@ -73,15 +84,17 @@ function nodeTable(rows) {
 }
 
 function map({ nodes, ranges, moves }, options, set) {
-  const [ids, column] = [(nodes.rows ?? []).map((node) => node.node), options.width];
+  const column = options.width;
   const widths = { bytes: "by size", requests: "by load", equal: "equal" };
-  return panel("Keyspace", ranges, (rows) => keyspace(rows, ids, moves.rows, column),
+  return panel("Keyspace", ranges, (rows) => keyspace(rows, nodes.rows ?? [], moves.rows, column),
     choice(widths, column, (width) => set({ width })), button("Rebalance", actions.rebalance));
 }
 
 export const overview = {
   title: "Overview",
-  reports: ({ minutes }) => ({ nodes: {}, ranges: {}, moves: {}, statements: {}, rates: { minutes: +minutes } }),
+  reports: ({ minutes }) => ({
+    nodes: {}, ranges: {}, moves: {}, statements: {}, rates: { minutes: +minutes }, schedules: {}, subscriptions: {}, jobs: {},
+  }),
   draw: (reports, options, set) => [
     summary(reports),
     trouble(reports),

@@ -45,7 +45,7 @@ function describe(range, moves) {
 }
 
 function legend() {
-  const entries = { leader: "leader", follower: "follower", arrives: "arriving", leaves: "leaving" };
+  const entries = { leader: "leader", follower: "follower", arrives: "arriving", leaves: "leaving", lost: "on a node that is down" };
   const entry = ([kind, label]) => {
     const shape = svg("rect", { class: `${kind} node0`, x: 1, y: 1, width: 16, height: 10, rx: 2 });
     return html("span", {}, svg("svg", { width: 18, height: 12 }, shape), label);
@@ -74,17 +74,18 @@ export function keyspace(rows, nodes, moves, column) {
     const [ofRange, holders] = [running[range.range] ?? [], range.replicas.split(",")];
     const [x, width] = [range.x, range.width - Math.min(2, range.width / 4)].map((it) => it.toFixed(2));
     const cell = (kind, y, height) => svg("rect", { class: kind, x, y, width, height, rx: 2 });
-    const replica = (node, lane) => {
+    const replica = ({ node, state }, lane) => {
       let kind = node === range.leader ? "leader" : holders.includes(node) && "follower";
       if (ofRange.some((move) => move.from === node)) kind = "leaves";
       if (ofRange.some((move) => move.to === node)) kind = "arrives";
+      if (kind && state.startsWith("silent")) kind = "lost";
       return kind && cell(`${kind} ${colour(node)}`, top(lane + 1), LANE);
     };
     const load = Math.max(1, Math.round((LANE * range.requests) / Math.max(busiest, 10)));
     const title = svg("title", {}, describe(range, ofRange));
     return svg("g", {}, title, cell("load", top(0) + LANE - load, load), nodes.map(replica));
   };
-  const lanes = ["load", ...nodes.map((node) => `node ${node}`)].map((name, lane) => [
+  const lanes = ["load", ...nodes.map(({ node }) => `node ${node}`)].map((name, lane) => [
     lane > 0 && svg("rect", { class: "lane", x: LEFT, y: top(lane), width: WIDTH - LEFT, height: LANE }),
     svg("text", { x: 0, y: top(lane) + 15 }, name),
   ]);

@@ -16,19 +16,25 @@ async function showPlan({ id, statement }) {
 }
 
 const statementTable = (rows, order) => table(rows.toSorted((a, b) => b[order] - a[order]), [
-  ["Statement", (row) => clipped(row.statement), "code wide"],
-  ["Role", (row) => row.role],
-  ["Database", (row) => row.database],
+  ["Statement", (row) => [clipped(row.statement), remark(`${row.role} in ${row.database}`)], "code wide"],
   ["Calls", (row) => count(row.calls), "number"],
   ["Rows", (row) => count(row.rows), "number"],
   ["Total", (row) => millis(row.total_ms), "number"],
   ["Mean", (row) => millis(row.mean_ms), "number"],
+  ["Median", (row) => millis(row.p50_ms), "number"],
+  ["99 %", (row) => millis(row.p99_ms), "number"],
   ["Slowest", (row) => millis(row.max_ms), "number"],
+  ["In commits", (row) => row.commit_ms > 0 && millis(row.commit_ms), "number"],
+  ["In locks", (row) => row.lock_ms > 0 && millis(row.lock_ms), "number"],
+  ["Retries", (row) => row.retries > 0 && count(row.retries), "number"],
   ["Failures", (row) => row.failures > 0 && badge(`${count(row.failures)} · ${row.last_error}`, "bad"), "number"],
   ["", (row) => button("Plan", () => showPlan(row)), "controls"],
 ], "No statement has run yet.");
 
-const ORDERS = { total_ms: "by total", mean_ms: "by mean", max_ms: "by slowest", calls: "by calls", failures: "by failures" };
+const ORDERS = {
+  total_ms: "by total", mean_ms: "by mean", p99_ms: "by 99 %", max_ms: "by slowest", calls: "by calls",
+  lock_ms: "by locks", retries: "by retries", failures: "by failures",
+};
 
 export const statements = {
   title: "Statements",
@@ -165,17 +171,32 @@ export const jobs = {
   ],
 };
 
+const slotTable = (rows) => table(rows, [
+  ["Slot", (slot) => slot.slot],
+  ["Database", (slot) => slot.database],
+  ["Plugin", (slot) => slot.plugin],
+  ["Consumer", (slot) => slot.consumer],
+  ["State", state],
+  ["Lag", (slot) => millis(slot.lag_ms), "number"],
+], "There is no replication slot. A subscriber or pg_recvlogical creates one.");
+
+const subscriptionTable = (rows) => table(rows, [
+  ["Subscription", (it) => it.name],
+  ["Database", (it) => it.database],
+  ["State", (it) => badge(it.state, it.error ? "bad" : "plain")],
+  ["Node", (it) => nodeName(it.node)],
+  ["Tables copied", (it) => `${count(it.tables_copied)} of ${count(it.tables)}`, "number"],
+  ["Lag", (it) => it.lag_seconds && millis(1000 * it.lag_seconds), "number"],
+  ["Error", (it) => it.error, "wide"],
+], "No database has a subscription.");
+
 export const replication = {
   title: "Replication",
-  reports: () => ({ slots: {} }),
-  draw: ({ slots }) => panel("Slots", slots, (rows) => table(rows, [
-    ["Slot", (slot) => slot.slot],
-    ["Database", (slot) => slot.database],
-    ["Plugin", (slot) => slot.plugin],
-    ["Consumer", (slot) => slot.consumer],
-    ["State", state],
-    ["Lag", (slot) => millis(slot.lag_ms), "number"],
-  ], "There is no replication slot. A subscriber or pg_recvlogical creates one.")),
+  reports: () => ({ slots: {}, subscriptions: {} }),
+  draw: ({ slots, subscriptions }) => [
+    panel("Slots", slots, slotTable),
+    panel("Subscriptions", subscriptions, subscriptionTable),
+  ],
 };
 
 export const eventTable = (rows) => table(rows, [

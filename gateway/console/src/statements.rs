@@ -24,6 +24,7 @@ pub(crate) enum Statement {
     Jobs,
     Schedules,
     Slots,
+    Subscriptions,
     Backups {
         url: String,
     },
@@ -133,13 +134,14 @@ impl Statement {
             Self::Rates { minutes } => format!(
                 "SELECT * FROM (SHOW RATES) WHERE time > now() - interval '{minutes} minutes'"
             ),
-            Self::Statements => String::from("SHOW STATEMENTS"),
+            Self::Statements => String::from("SHOW STATEMENTS VERBOSE"),
             Self::Plan { id } => format!("EXPLAIN STATEMENT {}", number(id)?),
             Self::Sessions => String::from(SESSIONS),
             Self::Jobs => String::from("SHOW JOBS"),
             Self::Schedules => String::from("SHOW SCHEDULES"),
             Self::Prepared => String::from(PREPARED),
             Self::Slots => String::from(SLOTS),
+            Self::Subscriptions => String::from("SHOW SUBSCRIPTIONS"),
             Self::Backups { url } => format!("SHOW BACKUPS FROM {}", literal(url)),
             Self::Events => String::from("SHOW EVENTS"),
             Self::Databases => {

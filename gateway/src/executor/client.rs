@@ -7,6 +7,7 @@ use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::{ClusterCommand, Statement, StatementKind, reports};
+use quorate_planner::print::literal;
 use quorate_planner::session::context::Restriction;
 use quorate_planner::session::node::Addresses;
 use quorate_planner::syntax::fingerprint::without_values_or_comments;
@@ -16,6 +17,8 @@ use quorate_txn::clock::NodeClock;
 
 use super::interrupt::Interrupts;
 use super::settings::SessionSettings;
+use super::settings::effects::stored_by;
+use super::settings::find;
 use super::transaction::Status;
 use crate::Gateway;
 use crate::monitor::activity::Activity;
@@ -163,6 +166,15 @@ impl Client {
             let text = match &statement.kind {
                 Kind::Cluster(_) if !statement.text.contains(['(', '-', '/']) => {
                     statement.text.to_string()
+                }
+                // The value of another setting may be a secret.
+                Kind::Ddl(op)
+                    if let Some((_, name, value)) = stored_by(op)
+                        && find(name).is_some()
+                        && let Some((head, _)) =
+                            without_values_or_comments(&statement.text).split_once("$1") =>
+                {
+                    format!("{head}{}", literal(value))
                 }
                 _ => without_values_or_comments(&statement.text),
             };

@@ -38,6 +38,12 @@ pub(crate) struct Recorder {
     running: Option<(Arc<str>, Arc<str>)>,
     /// When that statement began.
     began: Duration,
+    /// The transaction's costs at that time; after its end, its own.
+    costs: Costs,
+    /// The retries that the next execution of this fingerprint, or else any, stands for.
+    retried: (Option<Arc<str>>, u64),
+    /// The statement that has written last in the transaction, and its duration.
+    last_writer: Option<(u64, Duration)>,
     /// The last writer of a transaction whose commit has just failed.
     uncommitted: Option<u64>,
     /// The keys of that statement are wanted for `SHOW HOT RANGES`.
@@ -67,6 +73,9 @@ impl Recorder {
             previous,
             running: None,
             began: Duration::ZERO,
+            costs: Costs::default(),
+            retried: (None, 0),
+            last_writer: None,
             uncommitted: None,
             is_sampled: false,
             writers,
@@ -95,6 +104,7 @@ impl Recorder {
 
     fn begin_transaction_at(&mut self, began: Option<Duration>) {
         self.writers.clear();
+        self.last_writer = None;
         self.written_bytes = 0;
         if let Some(began) = began {
             // A transaction that has failed is counted now.
@@ -126,6 +136,7 @@ impl Recorder {
 
     fn begin_statement_at(&mut self, began: Duration, statement: &Statement, costs: Costs) {
         (self.began, self.uncommitted) = (began, None);
+        self.costs = costs;
         self.current.statement(began, &statement.text, costs);
         self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
         self.is_sampled = self.gateway.cancels.statements.samples.is_due();
@@ -161,7 +172,27 @@ impl Recorder {
 
     /// Closes the last statement in the timeline. Returns its duration if it was still running.
     pub(super) fn end_statement(&mut self, txn: &Txn) -> Option<Duration> {
-        self.current.ended(self.now(), txn.costs())
+        let costs = txn.costs();
+        let took = self.current.ended(self.now(), costs)?;
+        self.costs = costs.since(&self.costs);
+        Some(took)
+    }
+
+    /// Counts the locks and the retries of an execution that has ended.
+    fn note_waits(&mut self, id: u64, fingerprint: &str) {
+        let is_retried =
+            self.retried.1 > 0 && self.retried.0.as_deref().is_none_or(|of| of == fingerprint);
+        let retries = if is_retried { std::mem::take(&mut self.retried).1 } else { 0 };
+        let Costs { locking, begun_again, .. } = std::mem::take(&mut self.costs);
+        self.gateway.cancels.statements.note_waits(id, locking, retries + begun_again);
+    }
+
+    /// Counts a retry for the statement or the commit that has failed.
+    fn note_retry(&mut self) {
+        match self.uncommitted {
+            Some(id) => self.gateway.cancels.statements.note_waits(id, Duration::ZERO, 1),
+            None => self.retried = (self.running.clone().map(|(_, of)| of), self.retried.1 + 1),
+        }
     }
 
     /// Reports the duration of the last statement, the rows it returned or changed, the size of the
@@ -185,8 +216,12 @@ impl Recorder {
         if self.is_sampled && !keys.is_empty() {
             statements.samples.add(self.now(), id, keys);
         }
+        self.note_waits(id, &fingerprint);
         let before = std::mem::replace(&mut self.written_bytes, written_bytes);
         let is_new = self.writers.len() < WRITERS_MAX && !self.writers.contains(&id);
+        if self.written_bytes != before {
+            self.last_writer = Some((id, took));
+        }
         if self.written_bytes != before && is_new {
             self.writers.push(id);
         }
@@ -209,13 +244,10 @@ impl Recorder {
             let session = (&*client.user, &*client.database);
             let took = self.now().saturating_sub(self.began);
             let search_path = || settings.builtin("search_path").into_owned();
-            statements.note_failure(
-                session,
-                (&text, &fingerprint),
-                search_path,
-                took,
-                error.sqlstate,
-            );
+            let texts = (&text, &*fingerprint);
+            let id = statements.note_failure(session, texts, search_path, took, error.sqlstate);
+            self.costs = txn.map(|txn| txn.costs().since(&self.costs)).unwrap_or_default();
+            self.note_waits(id, &fingerprint);
         } else if let Some(id) = self.uncommitted.take() {
             statements.note_failed_commit(id, error.sqlstate);
         }
@@ -233,7 +265,12 @@ impl Recorder {
     ) {
         let after = (self.now(), txn.costs());
         self.current.commit(before, after, done.clone().map_err(|error| error.to_string()));
-        self.uncommitted = self.writers.last().copied().filter(|_| done.is_err());
+        self.uncommitted = self.last_writer.map(|(id, _)| id).filter(|_| done.is_err());
+        if let Some((id, took)) = self.last_writer.take() {
+            let statements = &self.gateway.cancels.statements;
+            statements.note_commit(id, took, after.0.saturating_sub(before.0));
+            statements.note_waits(id, after.1.since(&before.1).locking, 0);
+        }
         if done.is_ok() {
             self.running = None;
             self.count_end(Figure::Commits);
@@ -310,12 +347,14 @@ impl Recorder {
     /// Records the retry of a transaction block.
     pub(crate) fn count_replay(&mut self) {
         self.current.run_again(self.now(), "the block");
+        self.note_retry();
         self.gateway.kv().commits.replayed.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records the retry of a statement.
     pub(crate) fn count_repeated(&mut self) {
         self.current.run_again(self.now(), "the statement");
+        self.note_retry();
         self.gateway.kv().commits.repeated.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -8,6 +8,7 @@ pub mod activity;
 pub mod audit;
 pub mod cancel;
 pub mod http;
+pub mod latencies;
 pub mod metrics;
 mod neighbours;
 mod process;

@@ -13,6 +13,7 @@ use quorate_planner::session::activity::StatementRow;
 use quorate_planner::syntax::fingerprint::{without_values, without_values_or_comments};
 use quorate_proto::pb;
 
+use super::latencies::Latencies;
 use super::samples::Samples;
 
 /// The most distinct statements that are tracked; beyond it the rarest are evicted.
@@ -54,6 +55,23 @@ struct Measured {
     forwarded: Forwarded,
     /// The executions that have failed. They are not in the row, as in PostgreSQL.
     failed: Failed,
+    details: Box<Details>,
+}
+
+/// What `pg_stat_statements` leaves out.
+#[derive(Debug, Default)]
+struct Details {
+    /// The executions on this node, with their commits.
+    latencies: Latencies,
+    retries: i64,
+    lock_millis: f64,
+    commit_millis: f64,
+    /// The longest execution with its commit.
+    most: f64,
+}
+
+fn millis(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e3
 }
 
 #[derive(Debug, Default)]
@@ -100,7 +118,7 @@ fn without_comments(text: &str) -> String {
 
 impl Measured {
     fn slowest(&self) -> f64 {
-        self.row.most.max(self.failed.most)
+        self.row.most.max(self.failed.most).max(self.details.most)
     }
 
     fn note_failure(&mut self, took: Duration, state: SqlState) {
@@ -111,7 +129,7 @@ impl Measured {
     }
 
     fn totals(&self) -> pb::StatementTotals {
-        let row = &self.row;
+        let Self { row, details, .. } = self;
         pb::StatementTotals {
             id: self.shared_id,
             user: row.user.clone(),
@@ -119,7 +137,13 @@ impl Measured {
             text: without_comments(&row.text),
             calls: row.calls - self.forwarded.calls,
             rows: row.rows - self.forwarded.rows,
-            total_ms: (row.total - self.forwarded.millis).max(0.0) + self.failed.millis,
+            total_ms: (row.total - self.forwarded.millis).max(0.0)
+                + self.failed.millis
+                + details.commit_millis,
+            latencies: details.latencies.counts().collect(),
+            retries: details.retries,
+            lock_ms: details.lock_millis,
+            commit_ms: details.commit_millis,
             max_ms: self.slowest(),
             failures: self.failed.count,
             last_error: self.failed.last.map(|state| state.code().to_owned()).unwrap_or_default(),
@@ -132,6 +156,7 @@ impl Measured {
         let (row, millis) = (&mut self.row, took.as_secs_f64() * 1e3);
         row.least = if row.calls == 0 { millis } else { row.least.min(millis) };
         row.most = row.most.max(millis);
+        self.details.latencies.add(millis);
         row.calls += 1;
         row.rows += i64::try_from(rows).unwrap_or(0);
         row.total += millis;
@@ -155,7 +180,7 @@ impl Statements {
         self.record(session, texts, search_path, took, |measured| measured.note(took, rows))
     }
 
-    /// Records a statement that has failed.
+    /// Records a statement that has failed, and returns its id.
     pub fn note_failure(
         &self,
         session: (&str, &str),
@@ -163,10 +188,31 @@ impl Statements {
         search_path: impl FnOnce() -> String,
         took: Duration,
         state: SqlState,
-    ) {
+    ) -> u64 {
         self.record(session, texts, search_path, took, |measured| {
+            measured.details.latencies.add(millis(took));
             measured.note_failure(took, state)
-        });
+        })
+    }
+
+    /// Adds the time that a statement has spent on locks, and how often it was run again.
+    pub fn note_waits(&self, id: u64, locking: Duration, retries: u64) {
+        if (retries > 0 || !locking.is_zero())
+            && let Some(Measured { details, .. }) = self.all.lock().get_mut(&id)
+        {
+            details.lock_millis += millis(locking);
+            details.retries += retries.cast_signed();
+        }
+    }
+
+    /// Adds a commit to the execution that has written last, and took `before` by itself.
+    pub fn note_commit(&self, id: u64, before: Duration, took: Duration) {
+        if let Some(Measured { details, .. }) = self.all.lock().get_mut(&id) {
+            details.latencies.remove(millis(before));
+            details.latencies.add(millis(before + took));
+            details.most = details.most.max(millis(before + took));
+            details.commit_millis += millis(took);
+        }
     }
 
     /// Records that the commit after a statement has failed.
@@ -210,16 +256,25 @@ impl Statements {
             text: Arc::from(text),
             ..StatementRow::default()
         };
-        let (forwarded, failed) = Default::default();
-        let measured =
-            Measured { row, squares: 0.0, votes: 0, shared_id, example, forwarded, failed };
+        let (forwarded, failed, details) = Default::default();
+        let measured = Measured {
+            row,
+            squares: 0.0,
+            votes: 0,
+            shared_id,
+            example,
+            forwarded,
+            failed,
+            details,
+        };
         note(all.entry(key).or_insert(measured));
         key
     }
 
     /// Records that another node has run an execution that was noted here.
     pub fn was_forwarded(&self, id: u64, took: Duration, rows: usize) {
-        if let Some(Measured { forwarded, .. }) = self.all.lock().get_mut(&id) {
+        if let Some(Measured { forwarded, details, .. }) = self.all.lock().get_mut(&id) {
+            details.latencies.remove(millis(took));
             forwarded.calls += 1;
             forwarded.rows += i64::try_from(rows).unwrap_or(0);
             forwarded.millis += took.as_secs_f64() * 1e3;
@@ -266,9 +321,8 @@ impl Statements {
         let mut sorted = Vec::from_iter(all.values().filter(|measured| {
             measured.row.calls + measured.failed.count > measured.forwarded.calls
         }));
-        sorted.sort_unstable_by(|a, b| {
-            (b.row.total + b.failed.millis).total_cmp(&(a.row.total + a.failed.millis))
-        });
+        let total = |of: &Measured| of.row.total + of.failed.millis + of.details.commit_millis;
+        sorted.sort_unstable_by(|a, b| total(b).total_cmp(&total(a)));
         let rest = sorted.get_mut(REPORTED_MAX..).unwrap_or_default();
         rest.sort_unstable_by(|a, b| b.slowest().total_cmp(&a.slowest()));
         sorted.into_iter().take(2 * REPORTED_MAX).map(Measured::totals).collect()

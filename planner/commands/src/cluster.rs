@@ -61,6 +61,8 @@ pub enum ClusterCommand {
     Rebalance(Option<SplitTarget>),
     /// `SHOW STATEMENTS`: the costs of statements on all nodes.
     ShowStatements,
+    /// `SHOW STATEMENTS VERBOSE`: the same with percentiles and waits.
+    ShowStatementsVerbose,
     /// `EXPLAIN STATEMENT id`: the plan of one of these.
     ExplainStatement(u64),
     /// `SHOW RATES`
@@ -137,6 +139,9 @@ pub(crate) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     }
     if r.take("jobs") {
         return Ok(Some(ClusterCommand::ShowJobs));
+    }
+    if r.take_all(&["statements", "verbose"]) {
+        return Ok(Some(ClusterCommand::ShowStatementsVerbose));
     }
     // Each of these words may also begin the name of a setting.
     for (word, command) in [

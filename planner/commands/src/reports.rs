@@ -84,7 +84,10 @@ pub const JOBS: Columns = &[
     ("phase", Text),
 ];
 
-/// The columns of `SHOW STATEMENTS`.
+/// How many columns `SHOW STATEMENTS` has without `VERBOSE`.
+const BRIEF_STATEMENTS: usize = 11;
+
+/// The columns of `SHOW STATEMENTS VERBOSE`.
 const STATEMENTS: Columns = &[
     ("id", Int8),
     ("role", Text),
@@ -97,6 +100,12 @@ const STATEMENTS: Columns = &[
     ("max_ms", Float8),
     ("failures", Int8),
     ("last_error", Text),
+    ("p50_ms", Float8),
+    ("p95_ms", Float8),
+    ("p99_ms", Float8),
+    ("retries", Int8),
+    ("lock_ms", Float8),
+    ("commit_ms", Float8),
 ];
 
 /// The columns of `SHOW RATES`.
@@ -177,7 +186,8 @@ pub fn columns_of_cluster(command: &ClusterCommand) -> Option<Columns> {
         ClusterCommand::ShowLeader(..) => LEADER,
         ClusterCommand::ShowMoves => MOVES,
         ClusterCommand::ShowJobs => JOBS,
-        ClusterCommand::ShowStatements => STATEMENTS,
+        ClusterCommand::ShowStatements => &STATEMENTS[..BRIEF_STATEMENTS],
+        ClusterCommand::ShowStatementsVerbose => STATEMENTS,
         ClusterCommand::ShowRates => RATES,
         ClusterCommand::ShowEvents => EVENTS,
         ClusterCommand::ShowSystem => &[("name", Text), ("setting", Text)],

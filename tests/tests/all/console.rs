@@ -1,7 +1,7 @@
 //! The web console: an operator's tasks in a browser, and the requests that it refuses.
 
 use quorate_tests::bank::connect;
-use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::cluster::{Cluster, Demo, Options};
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use tokio_postgres::Client;
@@ -35,7 +35,7 @@ async fn find_the_slowest_statement(browser: &Browser, second: &Client, third: &
     }
     browser.click("//nav/a[.='Statements']").await;
     browser.click("//button[.='by slowest']").await;
-    let slowest = "//tbody/tr[1][contains(., 'pg_sleep') and td[4]='2']";
+    let slowest = "//tbody/tr[1][contains(., 'pg_sleep') and td[2]='2']";
     browser.see(&format!("//td[contains(., '{MARKUP}')]")).await;
     browser.screenshot("statements").await;
     browser.click(&format!("{slowest}//button[.='Plan']")).await;
@@ -97,7 +97,7 @@ async fn read_backups_and_events(browser: &Browser, client: &Client) {
     text(client, &format!("CREATE SCHEDULE new_year FOR BACKUP INTO '{url}' RECURRING '@yearly'"))
         .await;
     browser.click("//nav/a[.='Jobs and backups']").await;
-    browser.see(&row("jobs", "BACKUP")).await;
+    browser.see(&row("jobs", &url)).await;
     browser.see(&row("backups", "new_year")).await;
     browser.screenshot("jobs").await;
     browser.fill("url", &url).await;
@@ -113,6 +113,87 @@ async fn read_backups_and_events(browser: &Browser, client: &Client) {
         browser.see(&row("recent-events", event)).await;
     }
     browser.screenshot("events").await;
+}
+
+async fn see_what_fails(browser: &Browser, cluster: &mut Cluster, client: &Client) {
+    let schedule = "CREATE SCHEDULE astray FOR BACKUP INTO 'file:///dev/null/backups'
+        RECURRING '* * * * * *'";
+    text(client, schedule).await;
+    text(client, "CREATE DATABASE other").await;
+    let other = connect(&cluster.database_url(1, "other")).await.expect("it answers");
+    let subscribe = "CREATE SUBSCRIPTION mirror CONNECTION 'host=localhost' PUBLICATION p
+        WITH (connect = false)";
+    text(&other, subscribe).await;
+    browser.click("//nav/a[.='Replication']").await;
+    browser.see(&format!("{}[td='other']", row("subscriptions", "mirror"))).await;
+    cluster.kill(2);
+    browser.click("//nav/a[.='Overview']").await;
+    browser.see(&row("failing-background-work", "schedule astray")).await;
+    browser.see("//*[@class='map']//*[starts-with(@class, 'lost ')]").await;
+    browser.screenshot("trouble").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_has_its_percentiles_its_waits_and_its_commit() {
+    let _permit = permit::light().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let first = connect(demo.url()).await.expect("it answers");
+    let second = connect(demo.url()).await.expect("it answers");
+    text(&first, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)").await;
+    text(&first, "BEGIN; SELECT FROM t FOR UPDATE; UPDATE t SET n = 7").await;
+    let release = async {
+        let waits = "SELECT count(*) FROM pg_locks WHERE NOT granted";
+        crate::expiry::wait_for(&first, waits, "1").await;
+        text(&first, "SELECT pg_sleep(0.2); COMMIT").await
+    };
+    tokio::join!(text(&second, "UPDATE t SET n = n + 1 WHERE id = 1"), release);
+    for _ in 0..9 {
+        text(&second, "UPDATE t SET n = n + 1 WHERE id = 1").await;
+    }
+    let figures = "SELECT calls >= 10, retries > 0, lock_ms >= 200, commit_ms > 0, p50_ms <= p95_ms,
+            p99_ms > 0.9 * max_ms, total_ms > lock_ms + commit_ms / 2
+        FROM (SHOW STATEMENTS VERBOSE) s WHERE statement LIKE 'UPDATE t SET n = n%'";
+    let all = text(&first, "SHOW STATEMENTS VERBOSE").await;
+    assert_eq!(text(&first, figures).await, "t|t|t|t|t|t|t", "{all}");
+    assert_eq!(first.prepare("SHOW STATEMENTS").await.expect("it exists").columns().len(), 11);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_setting_without_effect_warns_and_an_event_has_its_value() {
+    let _permit = permit::light().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    for (statement, warning) in [
+        ("SET quorate.leaders = 'region=eu'", "has no effect here"),
+        ("ALTER ROLE quorate SET quorate.leaders = 'region=eu'", "has no effect here"),
+        ("ALTER DATABASE quorate SET quorate.check_interval = '1h'", "has no effect here"),
+        ("ALTER SYSTEM SET quorate.leaders = 'region=eu'", "no node has the locality"),
+        ("ALTER SYSTEM SET quorate.check_interval = '1h'", ""),
+        ("RESET quorate.leaders", ""),
+        ("ALTER SYSTEM SET max_connections = 77", ""),
+        ("ALTER ROLE quorate SET app.key = 'secret'", ""),
+    ] {
+        let mut shell = std::process::Command::new(quorate_tests::cluster::binary());
+        let output = shell.args(["sql", demo.url(), "-c", statement]).output().expect("it runs");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            said.contains(warning) && said.is_empty() == warning.is_empty(),
+            "{statement}: {said}"
+        );
+    }
+    let client = connect(demo.url()).await.expect("it answers");
+    let events = text(&client, "SHOW EVENTS").await;
+    assert!(events.contains("max_connections = '77'") && !events.contains("secret"), "{events}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_bounds_of_ranges_name_tables_and_values() {
+    let _permit = permit::light().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = connect(demo.url()).await.expect("it answers");
+    text(&client, "CREATE TABLE placed (id int PRIMARY KEY) WITH (replicas = 1)").await;
+    text(&client, "ALTER TABLE placed SPLIT AT VALUES (5)").await;
+    let bounds = "SELECT start FROM (SHOW RANGES) r WHERE start LIKE '%placed%'";
+    crate::expiry::wait_for(&client, bounds, "placed\nplaced (id)=(5)\nafter placed").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -142,6 +223,7 @@ async fn an_operator_does_the_daily_tasks_in_the_console() {
     assert_eq!(browser.evaluate("document.title").await, "Quorate");
     assert_eq!(browser.errors().await, [""; 0]);
     assert!(!text(&second, "SHOW STATEMENTS").await.contains("pg_stat_activity"));
+    see_what_fails(&browser, &mut cluster, &second).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -36,6 +36,7 @@ use super::manifest::{
 };
 use super::schedules::Schedules;
 use super::selection::chosen;
+use super::statement;
 use super::store::Store;
 use super::{PARALLEL, Summary, Wanted, store};
 
@@ -164,7 +165,8 @@ impl Backups {
         url: &str,
         wanted: Wanted,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
-        let made = async { self.backup_into(store::open(url)?, tables, wanted).await }.await;
+        let job = statement(tables, url, wanted);
+        let made = async { self.backup_as(job, store::open(url)?, tables, wanted).await }.await;
         match &made {
             Ok((summary, _)) => self.newest.fetch_max(summary.timestamp.0, Ordering::Relaxed),
             Err(_) => self.failures.fetch_add(1, Ordering::Relaxed),
@@ -175,6 +177,16 @@ impl Backups {
     /// Like [`Self::backup`], for a store that is already open.
     pub async fn backup_into(
         &self,
+        store: Arc<dyn Store>,
+        tables: &[QualifiedName],
+        wanted: Wanted,
+    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        self.backup_as(String::from("BACKUP"), store, tables, wanted).await
+    }
+
+    async fn backup_as(
+        &self,
+        job: String,
         store: Arc<dyn Store>,
         tables: &[QualifiedName],
         wanted: Wanted,
@@ -197,7 +209,7 @@ impl Backups {
             warnings.push(super::manifest::warning(why));
         }
         let export = self.export(txn, tables, store, base, wanted.history);
-        Ok((self.jobs.run("BACKUP".into(), export).await?, warnings))
+        Ok((self.jobs.run(job, export).await?, warnings))
     }
 
     /// The cluster's id, in hexadecimal.

@@ -64,6 +64,7 @@ pub use left_keys::LeftKey;
 use manifest::Kind;
 pub use markers::{DeadRestores, RestoreMarkers};
 use quorate_backup_store::{self as store, files, sealed};
+use quorate_planner::names::QualifiedName;
 use quorate_proto::Timestamp;
 pub use retention::Retention;
 pub use scheduler::{DeadBackups, HeldHistory};
@@ -102,4 +103,15 @@ pub struct Summary {
 /// one, because an increment cannot record lost writes (rule U1).
 pub fn recovery_key() -> bytes::Bytes {
     quorate_txn::keys::system_prefix(quorate_txn::keys::SystemClass::Recoveries)
+}
+
+/// The `BACKUP` statement for some tables, or for all.
+fn statement(tables: &[QualifiedName], url: &str, wanted: Wanted) -> String {
+    let tables = match &Vec::from_iter(tables.iter().map(QualifiedName::sql))[..] {
+        [] => String::new(),
+        tables => format!("TABLE {} ", tables.join(", ")),
+    };
+    let latest = if wanted.changes { "LATEST IN " } else { "" };
+    let history = if wanted.history { " WITH revision_history" } else { "" };
+    format!("BACKUP {tables}INTO {latest}'{}'{history}", url.replace('\'', "''"))
 }

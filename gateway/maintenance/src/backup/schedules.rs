@@ -26,7 +26,7 @@ use quorate_services::cluster::Cluster;
 use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
-use super::{Retention, Wanted, store};
+use super::{Retention, Wanted, statement, store};
 
 /// A schedule, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,14 +88,11 @@ pub fn missing(name: &str) -> SqlError {
 impl Schedule {
     /// The `BACKUP` statement that the schedule runs.
     pub fn statement(&self) -> String {
-        let tables: Vec<String> = self.tables.iter().map(QualifiedName::sql).collect();
-        let tables = match &tables[..] {
-            [] => String::new(),
-            tables => format!("TABLE {} ", tables.join(", ")),
-        };
-        let latest = if self.always_full { "" } else { "LATEST IN " };
-        let history = if self.history { " WITH revision_history" } else { "" };
-        format!("BACKUP {tables}INTO {latest}'{}'{history}", self.url.replace('\'', "''"))
+        statement(
+            &self.tables,
+            &self.url,
+            Wanted { changes: !self.always_full, history: self.history },
+        )
     }
 
     /// The time of the next backup; `None` while the schedule is paused.

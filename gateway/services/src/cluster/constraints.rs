@@ -128,6 +128,12 @@ impl Cluster {
         warnings
     }
 
+    /// Whether a node is within a locality, or that is not known.
+    pub async fn may_have_node_in(&self, locality: &str) -> bool {
+        let (Ok(within), Ok(report)) = (locality.parse(), self.report().await) else { return true };
+        staying_within(&report, &within) > 0
+    }
+
     /// Waits until the ranges of these spans meet their binding constraints. Constraints that no
     /// node meets are left out: the statement warns of those.
     ///

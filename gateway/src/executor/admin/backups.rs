@@ -114,7 +114,7 @@ impl Admin<'_> {
                 let before = self.txn.catalog();
                 let restore = self.gateway.restores.restore(&what, url, upto);
                 let ((summary, mut warnings), left) =
-                    self.gateway.jobs.run("RESTORE".into(), restore).await?;
+                    self.gateway.jobs.run(format!("RESTORE FROM '{url}'"), restore).await?;
                 for key in left {
                     warnings.extend(add_key(self.gateway.clone(), key).await);
                 }

@@ -147,7 +147,8 @@ impl Admin<'_> {
                 ("EXPLAIN", planned.map(|moved| move_row(moved, PLANNED)).collect())
             }
             ClusterCommand::Rebalance(table) => return self.rebalance(table.as_ref()).await,
-            ClusterCommand::ShowStatements => ("SHOW", self.statement_rows().await),
+            ClusterCommand::ShowStatements => ("SHOW", self.statement_rows(false).await),
+            ClusterCommand::ShowStatementsVerbose => ("SHOW", self.statement_rows(true).await),
             ClusterCommand::ExplainStatement(id) => ("EXPLAIN", self.statement_plan(*id).await?),
             ClusterCommand::ShowRates => ("SHOW", self.rate_rows().await),
             ClusterCommand::ShowEvents => ("SHOW", self.event_rows().await),
@@ -193,6 +194,7 @@ impl Admin<'_> {
         match command {
             ClusterCommand::ShowLeader(..)
             | ClusterCommand::ShowStatements
+            | ClusterCommand::ShowStatementsVerbose
             | ClusterCommand::ExplainStatement(_) => Ok(()),
             ClusterCommand::ShowNodes
             | ClusterCommand::ShowMoves

@@ -16,6 +16,7 @@ use crate::executor::privileges::role_id;
 use crate::executor::reporting::rows_of;
 use crate::executor::rows::{int8, timestamptz};
 use crate::executor::{Executor, Hello};
+use crate::monitor::latencies::percentile;
 
 type Rows = Vec<Vec<Datum<'static>>>;
 
@@ -37,7 +38,7 @@ impl Admin<'_> {
         privileges.catalog.access().has_rights_of(privileges.role, READ_ALL_STATS)
     }
 
-    pub(super) async fn statement_rows(&self) -> Rows {
+    pub(super) async fn statement_rows(&self, is_verbose: bool) -> Rows {
         let request = pb::SessionsRequest { statements: true, ..Default::default() };
         let answers = self.gateway.sessions.ask_all(request).await;
         let sees_all = self.reads_all_stats();
@@ -46,6 +47,12 @@ impl Admin<'_> {
             let sum = by_id.entry(more.id).or_default();
             (sum.calls, sum.rows) = (sum.calls + more.calls, sum.rows + more.rows);
             sum.failures += more.failures;
+            sum.retries += more.retries;
+            sum.lock_ms += more.lock_ms;
+            sum.commit_ms += more.commit_ms;
+            for (bucket, count) in more.latencies {
+                *sum.latencies.entry(bucket).or_default() += count;
+            }
             sum.last_error = std::mem::take(&mut sum.last_error).max(more.last_error);
             (sum.total_ms, sum.max_ms) =
                 (sum.total_ms + more.total_ms, sum.max_ms.max(more.max_ms));
@@ -59,6 +66,11 @@ impl Admin<'_> {
         let row = |sum: pb::StatementTotals| {
             let mean = sum.total_ms / (sum.calls + sum.failures) as f64;
             let times = [sum.total_ms, mean, sum.max_ms].map(rounded);
+            let counts = BTreeMap::from_iter(sum.latencies);
+            let time = |percent| percentile(&counts, percent).map(|time| time.min(sum.max_ms));
+            let mut details =
+                Vec::from([50, 95, 99].map(|of| time(of).map_or(Datum::Null, rounded)));
+            details.extend([Datum::Int(sum.retries), rounded(sum.lock_ms), rounded(sum.commit_ms)]);
             let error = if sum.failures == 0 { Datum::Null } else { sum.last_error.into() };
             let texts = [sum.user, sum.database, sum.text].map(Datum::from);
             [
@@ -67,6 +79,7 @@ impl Admin<'_> {
                 &[sum.calls, sum.rows].map(Datum::Int),
                 &times,
                 &[Datum::Int(sum.failures), error],
+                if is_verbose { &details } else { &[] },
             ]
             .concat()
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_planner::catalog::{CatalogSnapshot, describe_bound};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, ObjectId, describe_bound};
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::SplitTarget;
@@ -12,7 +12,7 @@ use quorate_planner::row::describe::describe_bucket;
 use quorate_planner::row::table_spans::{table_spans, tables_between};
 use quorate_proto::pb;
 use quorate_services::cluster::placement::PlacedRange;
-use quorate_txn::keys::{Bucket, Pretty, TABLE_TAG};
+use quorate_txn::keys::{Bucket, Pretty, SHORT_KEYS, TABLE_TAG, table_and_index};
 
 use super::Admin;
 use super::cluster::{id, text};
@@ -27,8 +27,30 @@ pub(super) fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
     text(match describe_bound(catalog, key) {
         Some(found) if found.columns.is_empty() => found.place(),
         Some(found) => format!("{} {}", found.place(), found.key()),
-        None => describe_bucket(catalog, key).unwrap_or_else(|| Pretty(key).to_string()),
+        None => describe_bucket(catalog, key)
+            .or_else(|| place_of(catalog, key))
+            .unwrap_or_else(|| Pretty(key).to_string()),
     })
+}
+
+/// The place of a key that has no readable values: the start or the end of a table, or a key of an
+/// inverted index or of dropped storage.
+fn place_of(catalog: &CatalogSnapshot, key: &[u8]) -> Option<String> {
+    let parts = table_and_index(key);
+    let (storage, index) = parts.or_else(|| table_and_index(&[key, &[0; 4]].concat()))?;
+    let table = |storage| catalog.table_of_storage(ObjectId(storage));
+    let before = table(storage.wrapping_sub(1)).filter(|_| parts.is_none());
+    let place = match (table(storage), before) {
+        (Some(table), _) => match table.index(IndexId(index)) {
+            Some(index) => format!("{} (…)", index.name.dotted()),
+            None if index == 0 => table.name.dotted(),
+            None => format!("{} index {index}", table.name.dotted()),
+        },
+        (None, Some(before)) => format!("after {}", before.name.dotted()),
+        (None, None) => format!("dropped table {}", storage & !SHORT_KEYS),
+    };
+    let bucket = Bucket::of(key).and_then(|bucket| describe_bucket(catalog, &bucket.start()));
+    Some(bucket.map_or(place.clone(), |bucket| format!("{bucket}: {place}")))
 }
 
 /// A boundary for a role that may not read the rows: `account (…)`.
@@ -37,7 +59,8 @@ fn bound_without_values(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static
     match describe_bound(catalog, key) {
         Some(found) if !found.columns.is_empty() => text(format!("{} (…)", found.place())),
         None if key.len() > 1 && !is_of_bucket => {
-            text(if key[0] < TABLE_TAG { "/system/…" } else { "/table/…" })
+            let hidden = if key[0] < TABLE_TAG { "/system/…" } else { "/table/…" };
+            text(place_of(catalog, key).unwrap_or_else(|| hidden.into()))
         }
         _ => bound(catalog, key),
     }

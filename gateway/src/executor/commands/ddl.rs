@@ -145,6 +145,7 @@ impl Executor {
             self.temporary.made(op, &self.txn.catalog());
         }
         self.admin().warn_of_constraints(&before).await;
+        Box::pin(self.warn_of_setting(op)).await;
         Ok(done)
     }
 

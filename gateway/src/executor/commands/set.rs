@@ -1,11 +1,14 @@
 //! `SET`, `SET TRANSACTION`, and the changes that `set_config` makes during a statement.
 
+use quorate_planner::catalog::tables::places::LEADERS_SETTING;
+use quorate_planner::ddl::DdlOp;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{SetValue, TxnModes};
 
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::settings::defs::NO_ROLE;
+use crate::executor::settings::effects::{Level, stored_by, without_effect};
 use crate::executor::settings::in_use::Change;
 use crate::executor::settings::joined;
 use crate::executor::transaction::tokens::TOKEN_SETTING;
@@ -49,7 +52,21 @@ impl Executor {
             let text = format!("\"{name}\" is kept and has no effect");
             self.notices.note(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
         }
+        let warning = value.and_then(|_| without_effect(name, Level::Session));
+        warning.iter().for_each(|warning| self.notices.note(warning));
         Ok(tag("SET"))
+    }
+
+    /// Warns of a stored setting that has no effect.
+    pub(super) async fn warn_of_setting(&mut self, op: &DdlOp) {
+        let Some((level, name, value)) = stored_by(op) else { return };
+        if let Some(warning) = without_effect(name, level) {
+            self.notices.note(&warning);
+        } else if name == LEADERS_SETTING && !self.gateway.cluster.may_have_node_in(value).await {
+            let text =
+                format!("no node has the locality \"{value}\", so the leaders stay anywhere");
+            self.notices.warn(SqlState::WARNING, text);
+        }
     }
 
     /// Sets a value, or the default.

@@ -4,6 +4,7 @@
 mod begun;
 mod cache;
 pub(super) mod defs;
+pub(crate) mod effects;
 pub(super) mod in_use;
 pub(super) mod restricted;
 
@@ -122,7 +123,7 @@ static BY_NAME: LazyLock<HashMap<&'static str, &'static SettingDef>> =
     LazyLock::new(|| TABLE.iter().map(|def| (def.name, def)).collect());
 
 /// Finds a definition by name, case-insensitively.
-fn find(name: &str) -> Option<&'static SettingDef> {
+pub(super) fn find(name: &str) -> Option<&'static SettingDef> {
     if let Some(def) = BY_NAME.get(name) {
         return Some(def);
     }

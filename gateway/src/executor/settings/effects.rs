@@ -1,0 +1,49 @@
+//! The settings that have an effect only where some statements store them.
+
+use quorate_planner::catalog::roles::hba::ONLY_DATABASE;
+use quorate_planner::catalog::tables::places::LEADERS_SETTING;
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::roles::RoleOp;
+use quorate_planner::error::{SqlError, SqlState};
+
+use super::defs::{CRON_DATABASE, CRON_ZONE};
+
+/// What a statement sets a value for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Level {
+    Session,
+    Role,
+    RoleInDatabase,
+    Database,
+    System,
+}
+
+/// The level, the name and the value of a setting that a statement stores.
+pub(crate) fn stored_by(op: &DdlOp) -> Option<(Level, &str, &str)> {
+    let DdlOp::Role(op) = op else { return None };
+    let (level, setting, value) = match op {
+        RoleOp::Set { setting, value, .. } => (Level::Role, setting, value),
+        RoleOp::SetForAll { setting, value } => (Level::System, setting, value),
+        RoleOp::SetInDatabase { role: None, setting, value, .. } => {
+            (Level::Database, setting, value)
+        }
+        RoleOp::SetInDatabase { setting, value, .. } => (Level::RoleInDatabase, setting, value),
+        _ => return None,
+    };
+    Some((level, setting.as_deref()?, value.as_deref()?))
+}
+
+/// A warning if a setting has no effect at a level.
+pub(crate) fn without_effect(name: &str, level: Level) -> Option<SqlError> {
+    let name = name.to_ascii_lowercase();
+    let (levels, statements): (&[Level], _) = match &*name {
+        "quorate.check_interval" | "quorate.max_slot_age" | CRON_DATABASE | CRON_ZONE => {
+            (&[Level::System], "ALTER SYSTEM")
+        }
+        LEADERS_SETTING => (&[Level::Database, Level::System], "ALTER DATABASE or ALTER SYSTEM"),
+        ONLY_DATABASE => (&[Level::Role], "ALTER ROLE, without IN DATABASE"),
+        _ => return None,
+    };
+    let warning = SqlError::new(SqlState::WARNING, format!("\"{name}\" has no effect here"));
+    (!levels.contains(&level)).then(|| warning.with_hint(format!("Set it with {statements}.")))
+}
