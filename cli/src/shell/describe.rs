@@ -87,7 +87,7 @@ const fn of_relations(command: &'static str, kind: &'static str) -> Listing {
     }
 }
 
-const LISTINGS: [Listing; 9] = [
+const LISTINGS: [Listing; 10] = [
     of_relations("dv", "v"),
     of_relations("dm", "m"),
     of_relations("ds", "S"),
@@ -138,6 +138,30 @@ const LISTINGS: [Listing; 9] = [
         name: "p.proname",
     },
     Listing {
+        command: "dp",
+        title: "Access privileges",
+        columns: &["Schema", "Name", "Type", "Access privileges", "Column privileges", "Policies"],
+        from: "n.nspname, c.relname, CASE c.relkind WHEN 'v' THEN 'view' WHEN 'S' THEN 'sequence' \
+               WHEN 'm' THEN 'materialized view' WHEN 'p' THEN 'partitioned table' \
+               ELSE 'table' END, \
+               array_to_string(c.relacl, E'\\n'), \
+               (SELECT string_agg(attname || E':\\n  ' || array_to_string(attacl, E'\\n  '), E'\\n' \
+               ORDER BY attnum) FROM pg_catalog.pg_attribute \
+               WHERE attrelid = c.oid AND NOT attisdropped AND attacl IS NOT NULL), \
+               (SELECT string_agg(polname \
+               || CASE WHEN polpermissive THEN '' ELSE ' (RESTRICTIVE)' END \
+               || CASE polcmd WHEN '*' THEN ':' ELSE ' (' || polcmd::text || '):' END \
+               || coalesce(E'\\n  (u): ' || pg_get_expr(polqual, polrelid), '') \
+               || coalesce(E'\\n  (c): ' || pg_get_expr(polwithcheck, polrelid), '') \
+               || coalesce(E'\\n  to: ' || (SELECT string_agg(rolname, ', ' ORDER BY rolname) \
+               FROM pg_catalog.pg_roles r WHERE r.oid = ANY (polroles)), ''), E'\\n' \
+               ORDER BY polname) FROM pg_catalog.pg_policy WHERE polrelid = c.oid) \
+               FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+               WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S')",
+        schema: Some("n.nspname"),
+        name: "c.relname",
+    },
+    Listing {
         command: "dx",
         title: "List of installed extensions",
         columns: &["Name", "Version"],
@@ -185,6 +209,7 @@ impl Session {
                 let command = match command {
                     "list" => "l",
                     "dg" => "du",
+                    "z" => "dp",
                     other => other,
                 };
                 let Some(listing) = LISTINGS.iter().find(|listing| listing.command == command)
@@ -277,11 +302,13 @@ impl Session {
             matches("tablename", table)
         );
         let indexes = self.rows_of(&sql).await?.unwrap_or_default();
+        let mut footer = Vec::from_iter(indexes.first().map(|_| index_footer(&indexes)));
+        footer.extend(self.definition_lines(schema, table).await?);
         let shown = Table {
             title: Some(format!("Table \"{schema}.{table}\"")),
             columns: columns(&["Column", "Type", "Nullable", "Default"]),
             rows: rows.iter().map(column_row).collect(),
-            footer: Some(index_footer(&indexes)),
+            footer: Some(footer.join("\n")),
         };
         self.print(&shown.show(self.style))
     }
@@ -317,7 +344,7 @@ impl Session {
     }
 
     /// Rows of a query of our own; `None` after printing the server's error.
-    async fn rows_of(&mut self, sql: &str) -> Result<Option<Vec<Row>>, ShellError> {
+    pub(super) async fn rows_of(&mut self, sql: &str) -> Result<Option<Vec<Row>>, ShellError> {
         match self.collect(sql).await? {
             Ok(rows) => Ok(Some(rows)),
             Err(error) => {
@@ -353,9 +380,6 @@ fn column_row(row: &Row) -> Row {
 
 /// `Indexes:` and a line for each, from names and definitions.
 fn index_footer(indexes: &[Row]) -> String {
-    if indexes.is_empty() {
-        return String::new();
-    }
     let line = |row: &Row| {
         let definition = cell(row, 1);
         let unique = if definition.starts_with("CREATE UNIQUE") { "UNIQUE, " } else { "" };

@@ -26,10 +26,11 @@ pub async fn run_interactive(session: &mut Session) -> Result<u8, ShellError> {
     let history = std::env::home_dir().map(|home| home.join(HISTORY_FILE));
     let mut editor = new_editor(history.as_ref())?;
     editor.set_helper(Some(Words { names: session.names.clone() }));
-    session.read_names().await?;
+    let mut has_old_names = true;
     let mut splitter = Splitter::default();
     let mut typed = String::new();
     loop {
+        has_old_names = has_old_names && !session.read_names().await?;
         let prompt = session.prompt(splitter.prompt_char());
         let (back, line) = read_line(editor, prompt).await?;
         editor = back;
@@ -38,10 +39,7 @@ pub async fn run_interactive(session: &mut Session) -> Result<u8, ShellError> {
                 typed.push_str(&line);
                 let success = run_line(session, &mut splitter, &line).await?;
                 if splitter.is_idle() {
-                    let first = typed.split_whitespace().next().unwrap_or("").to_lowercase();
-                    if matches!(&*first, "create" | "drop" | "alter" | "\\c" | "\\i") {
-                        session.read_names().await?;
-                    }
+                    has_old_names |= may_change_names(&typed);
                     remember(&mut editor, &typed, history.as_ref(), session)?;
                     typed.clear();
                 } else {
@@ -57,6 +55,9 @@ pub async fn run_interactive(session: &mut Session) -> Result<u8, ShellError> {
                 // Ctrl-C forgets what was typed; it never leaves.
                 splitter.take();
                 typed.clear();
+                if session.conditions.leave() {
+                    session.complain("\\if: escaped\n")?;
+                }
             }
             Err(ReadlineError::Eof) => {
                 session.print("\\q\n")?;
@@ -65,6 +66,23 @@ pub async fn run_interactive(session: &mut Session) -> Result<u8, ShellError> {
             Err(error) => return Err(input_error(error)),
         }
     }
+}
+
+fn may_change_names(typed: &str) -> bool {
+    let changes = [
+        "create",
+        "drop",
+        "alter",
+        "restore",
+        "search_path",
+        "\\c",
+        "\\connect",
+        "\\i",
+        "\\ir",
+        "\\gexec",
+    ];
+    let mut words = typed.split(|c: char| c.is_whitespace() || ";=".contains(c));
+    words.any(|word| changes.iter().any(|change| word.eq_ignore_ascii_case(change)))
 }
 
 fn new_editor(history: Option<&PathBuf>) -> Result<Editor, ShellError> {

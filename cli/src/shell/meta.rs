@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
+use super::conditions::Conditions;
 use super::error::ShellError;
 use super::script::{run_file, run_line};
 use super::session::{Session, Success};
@@ -15,19 +16,27 @@ use super::variables;
 pub const COMMANDS: &[(&str, &str)] = &[
     ("", "General"),
     ("q", "leave"),
+    ("h [STATEMENT]", "the syntax of a statement"),
     ("g [FILE]", "run the statement typed so far, or the last one again [into a file]"),
     ("gx [FILE]", "the same, with a line for each value"),
     ("gset [PREFIX]", "the same; the values of its only row become variables"),
+    ("gexec", "the same; each value of its result is run as a statement"),
     ("watch [SECONDS]", "run it again and again, until Ctrl-C"),
     ("p", "print the statement typed so far"),
     ("r", "forget the statement typed so far"),
     ("e [FILE]", "edit the statement, or a file, in $EDITOR and run it"),
     ("w FILE", "write the statement to a file"),
     ("i FILE", "run a file"),
+    ("ir FILE", "the same, relative to the file that runs"),
+    ("if CONDITION", "run what follows only if the condition is true"),
+    ("elif CONDITION", "or else, if this one is"),
+    ("else", "or else"),
+    ("endif", "end the block"),
     ("o [FILE]", "write results to a file from now on, or here again"),
     ("copy TABLE FROM|TO FILE", "COPY with a file of this machine"),
     ("c DATABASE [USER]", "connect to another database"),
     ("conninfo", "about the connection"),
+    ("password [ROLE]", "set a password, which is neither shown nor sent"),
     ("set [NAME VALUE]", "set a variable, for :name; also ON_ERROR_STOP and VERBOSITY"),
     ("unset NAME", "forget a variable"),
     ("echo TEXT", "print a text"),
@@ -43,6 +52,10 @@ pub const COMMANDS: &[(&str, &str)] = &[
     ("dT", "types that users made"),
     ("du", "roles"),
     ("df", "functions"),
+    ("dp", "privileges and policies"),
+    ("dx", "extensions"),
+    ("sf FUNCTION", "the definition of a function; \\sf+ numbers its lines"),
+    ("sv VIEW", "the definition of a view"),
     ("l", "databases"),
     ("", "Printing"),
     ("a", "aligned or unaligned"),
@@ -75,6 +88,9 @@ pub async fn run_meta(
     let raw = argument.trim();
     let words = variables::words(raw, &session.variables);
     let argument = words.first().map_or("", String::as_str);
+    if session.conditions.skips() && !Conditions::has_command(name) {
+        return skipped(session);
+    }
     if let Some(key) = &session.restricted
         && (name, argument) != ("unrestrict", key)
     {
@@ -89,6 +105,22 @@ pub async fn run_meta(
             let sql = splitter.take().unwrap_or_else(|| session.last_statement.clone());
             return session.set_from(&sql, argument).await;
         }
+        "gexec" => {
+            let sql = splitter.take().unwrap_or_else(|| session.last_statement.clone());
+            return session.run_values(&sql).await;
+        }
+        _ if Conditions::has_command(name) => {
+            let done = session.conditions.run(name, &words.join(" "));
+            return done.map_or_else(|why| session.fail(&why), |()| Ok(Success::Yes));
+        }
+        "h" | "help" => match super::help::about(raw) {
+            Some(text) => session.print(&text)?,
+            None => {
+                return session.fail(&format!("No help for \"{raw}\". \\h lists the statements."));
+            }
+        },
+        "password" => return session.change_password(raw).await,
+        "sf" | "sf+" | "sv" | "sv+" => return session.show_source(name, &words.join(" ")).await,
         "watch" => return watch(session, splitter, raw).await,
         "p" | "print" => {
             let pending = splitter.pending().to_owned();
@@ -102,9 +134,12 @@ pub async fn run_meta(
             let text = format!("{}\n", current(session, splitter));
             return report_failure(session, argument, std::fs::write(argument, text));
         }
-        "i" | "include" => {
+        "i" | "include" | "ir" | "include_relative" => {
+            let running = session.scripts.last().filter(|_| !matches!(name, "i" | "include"));
+            let folder = running.and_then(|script| Path::new(&script.file).parent());
+            let path = folder.unwrap_or(Path::new("")).join(argument);
             // Boxed, since a file may include files.
-            return Box::pin(run_file(session, Path::new(argument))).await;
+            return Box::pin(run_file(session, &path)).await;
         }
         "o" | "out" => return redirect(session, argument),
         "copy" => return session.client_copy(raw).await,
@@ -127,6 +162,14 @@ pub async fn run_meta(
             Some(success) => return Ok(success),
             None => return printing(session, name, raw),
         },
+    }
+    Ok(Success::Yes)
+}
+
+/// Tells a person that something in a branch of `\if` was not run.
+pub fn skipped(session: &mut Session) -> Result<Success, ShellError> {
+    if session.interactive && session.scripts.is_empty() {
+        session.complain("ignored; use \\endif or Ctrl-C to leave the \\if block\n")?;
     }
     Ok(Success::Yes)
 }

@@ -12,14 +12,19 @@
 //! the Tab key.
 
 mod complete;
+mod conditions;
 mod copy;
+mod definitions;
 mod describe;
 pub mod error;
+mod help;
 mod input;
 pub mod interactive;
 pub mod meta;
+mod names;
 mod options;
 mod pager;
+mod password;
 pub mod script;
 pub mod session;
 pub mod splitter;

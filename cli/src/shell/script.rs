@@ -1,8 +1,9 @@
 //! Input that is not typed: files, pipes, `-c`.
 
+use super::conditions::commands_in;
 use super::error::ShellError;
 use super::input::{Lines, not_utf8};
-use super::meta::run_meta;
+use super::meta::{run_meta, skipped};
 use super::session::{ScriptPlace, Session, Success};
 use super::splitter::{Piece, Splitter};
 use std::io::{self, BufReader, Read};
@@ -52,6 +53,7 @@ pub async fn run_lines(
     session.scripts.extend(name.map(|file| ScriptPlace { file, line: 0 }));
     let is_named = session.scripts.len() > depth;
     let mut splitter = Splitter::default();
+    let outer = std::mem::take(&mut session.conditions);
     let mut success = Success::Yes;
     let mut line = Vec::new();
     // A COPY among the statements reads on from here.
@@ -92,9 +94,13 @@ pub async fn run_lines(
     }
     session.inputs.truncate(inputs - 1);
     if success == Success::Yes
-        && let Some(rest) = splitter.take()
+        && let Some(rest) = splitter.take().filter(|_| !session.conditions.skips())
     {
         let result = session.run(&rest).await?;
+        success = stop_if_asked(session, result);
+    }
+    if std::mem::replace(&mut session.conditions, outer).leave() && success == Success::Yes {
+        let result = session.fail("reached EOF without finding closing \\endif(s)")?;
         success = stop_if_asked(session, result);
     }
     session.scripts.truncate(depth);
@@ -108,8 +114,20 @@ pub async fn run_line(
     splitter: &mut Splitter,
     line: &str,
 ) -> Result<Success, ShellError> {
-    for piece in splitter.push_line_with(line, &session.variables) {
+    // Commands are the last pieces of their line, so its SQL lies in one branch.
+    let pieces = match session.conditions.skips() {
+        true => session.conditions.skipped.push_line(line),
+        false => splitter.push_line_with(line, &session.variables),
+    };
+    let apart = |piece| match piece {
+        Piece::Meta(text) => {
+            commands_in(&text).into_iter().map(|one| Piece::Meta(one.to_owned())).collect()
+        }
+        statement => vec![statement],
+    };
+    for piece in pieces.into_iter().flat_map(apart) {
         let result = match piece {
+            Piece::Statement(_) if session.conditions.skips() => skipped(session)?,
             Piece::Statement(sql) => session.run(&sql).await?,
             Piece::Meta(text) => run_meta(session, splitter, &text).await?,
         };

@@ -1,8 +1,9 @@
 //! A session: runs statements, prints their results, knows the settings.
 
-use super::complete::Names;
+use super::conditions::Conditions;
 use super::error::{ServerMessage, ShellError, Show as _};
 use super::input::Lines;
+use super::names::Names;
 use super::options::ShellOptions;
 use super::pager;
 use super::table::{Column, Format, Row, Style, Table};
@@ -79,7 +80,9 @@ pub struct Session {
     pub inputs: Vec<Lines>,
     /// Variables by name.
     pub variables: Variables,
-    /// Tables and columns for the Tab key.
+    /// The open `\if` blocks of the innermost input.
+    pub conditions: Conditions,
+    /// The names for the Tab key.
     pub names: Names,
     /// Where results go if not to the console.
     pub redirected: Option<File>,
@@ -133,6 +136,7 @@ impl Session {
         Ok(Self {
             inputs: Vec::new(),
             variables: Variables::new(),
+            conditions: Conditions::default(),
             names: Names::default(),
             redirected: redirected.transpose()?,
             null_text: String::new(),
@@ -185,6 +189,11 @@ impl Session {
         };
         let written = self.console.err.write_all(format!("{place}{text}").as_bytes());
         written.and_then(|()| self.console.err.flush()).map_err(ShellError::Output)
+    }
+
+    /// Prints why a command has failed.
+    pub fn fail(&mut self, why: &str) -> Result<Success, ShellError> {
+        self.complain(&format!("{why}\n")).map(|()| Success::No)
     }
 
     /// Runs statements and prints their results.
@@ -360,6 +369,21 @@ impl Session {
         Ok(Success::Yes)
     }
 
+    /// `\gexec`: runs each value of a query's result as a statement.
+    pub async fn run_values(&mut self, sql: &str) -> Result<Success, ShellError> {
+        let Some(rows) = self.rows_of(sql).await? else { return Ok(Success::No) };
+        let mut success = Success::Yes;
+        for statement in rows.into_iter().flatten().flatten() {
+            match self.run(&statement).await? {
+                Success::Yes => {}
+                Success::No if !self.on_error_stop && !self.cancelled => success = Success::No,
+                other => return Ok(other),
+            }
+        }
+        sql.clone_into(&mut self.last_statement);
+        Ok(success)
+    }
+
     /// `\c`: another database, also as another user.
     pub async fn change_connection(&mut self, argument: &str) -> Result<Success, ShellError> {
         let target = match self.target.changed(argument) {
@@ -399,6 +423,7 @@ impl Session {
 
     /// The prompt, with the character that shows which quote or bracket is open.
     pub fn prompt(&self, open: char) -> String {
+        let open = if self.conditions.skips() { '@' } else { open };
         let state = match self.wire.state {
             TxState::Idle => "",
             TxState::Open => "*",

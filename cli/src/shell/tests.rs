@@ -233,6 +233,82 @@ async fn exit_codes_are_psqls() {
     );
 }
 
+/// Conditions, generated statements, and the commands that print definitions.
+const CONDITIONAL: &str = r#"
+create table p (id int primary key, secret text);
+create role reader;
+grant select (id) on p to reader;
+grant insert on p to public;
+create policy own on p for select to reader using (id > 0);
+create function twice(n int) returns int language plpgsql as $$
+begin
+  return 2 * n;
+end $$;
+create view v as select id from p;
+select format('insert into p values (%s)', g), null, 'select ' || g
+from generate_series(1, 2) g \gexec
+select count(*) = 2 as is_full from p \gset
+\if :is_full
+  \if :{?nothing}
+    select 'no
+\endif
+    ';
+    \echo skipped
+  \elif of
+    drop table p;
+  \elif y
+    \if on \echo taken \else \echo 'a \endif' \endif
+  \elif invalid
+  \else
+    \q
+  \endif
+\else
+  \if true
+    drop table p;
+  \else
+    drop table p;
+  \endif
+\endif
+select
+\if false
+  1 as one
+\else
+  2 as two
+\endif
+;
+\dp
+\sf twice
+\sf+ twice(int)
+\sv v
+drop view v; drop table p; drop function twice; drop role reader;
+"#;
+
+#[tokio::test]
+async fn conditions_and_definitions_are_as_in_psql() {
+    let Some(server) = LocalPostgres::start().expect("PostgreSQL starts") else { return };
+    let url = server.url();
+    let ours = shell(&url, &[], CONDITIONAL).await;
+    assert!(ours.err.is_empty() && ours.out.contains("taken"), "{}", ours.err);
+    if let Some(theirs) = psql(&url, &[], CONDITIONAL) {
+        assert_eq!(ours.out, theirs.out);
+    }
+    let stop = ["-v", "ON_ERROR_STOP=1"];
+    for wrong in ["\\if o\n\\endif", "\\if 1", "\\else", "\\if 0\n\\else\n\\elif 1\n\\endif"] {
+        assert_eq!(shell(&url, &stop, wrong).await.code, 3, "{wrong}");
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::create_dir(folder.path().join("parts")).expect("a folder");
+    for (name, text) in [
+        ("all.sql", "\\ir parts/a.sql"),
+        ("parts/a.sql", "\\ir b.sql"),
+        ("parts/b.sql", "\\echo b"),
+    ] {
+        std::fs::write(folder.path().join(name), text).expect("it is written");
+    }
+    let first = folder.path().join("all.sql");
+    assert_eq!(shell(&url, &["-f", first.to_str().expect("UTF-8")], "").await.out, "b\n");
+}
+
 #[tokio::test]
 async fn the_catalog_is_shown() {
     let Some(server) = LocalPostgres::start().expect("PostgreSQL starts") else {

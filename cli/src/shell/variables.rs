@@ -19,10 +19,14 @@ pub fn is_known(name: &str, value: &str) -> bool {
     special.is_none_or(|(_, kept)| kept.contains(&value.to_lowercase().as_str()))
 }
 
-/// Reads `:name`, `:'name'` or `:"name"` at the beginning of a text: its length, and what stands
-/// for it. `None` if it is something else, or no variable has that name.
+/// Reads `:name`, `:'name'`, `:"name"` or `:{?name}` at the beginning of a text: its length, and
+/// what stands for it. `None` if it is something else, or no variable has that name.
 pub fn read(text: &str, variables: &Variables) -> Option<(usize, String)> {
     let rest = text.strip_prefix(':')?;
+    if let Some((name, _)) = rest.strip_prefix("{?").and_then(|rest| rest.split_once('}')) {
+        let is_set = if variables.contains_key(name) { "TRUE" } else { "FALSE" };
+        return Some((4 + name.len(), is_set.to_owned()));
+    }
     let quote = rest.chars().next().filter(|c| matches!(c, '\'' | '"'));
     let rest = &rest[quote.map_or(0, char::len_utf8)..];
     let is_word = |c: char| c.is_alphanumeric() || c == '_';

@@ -150,7 +150,8 @@ async fn a_statement_has_its_percentiles_its_waits_and_its_commit() {
     for _ in 0..9 {
         text(&second, "UPDATE t SET n = n + 1 WHERE id = 1").await;
     }
-    let figures = "SELECT calls >= 10, retries > 0, lock_ms >= 200, commit_ms > 0, p50_ms <= p95_ms,
+    let figures =
+        "SELECT calls >= 10, retries > 0, lock_ms >= 200, commit_ms > 0, p50_ms <= p95_ms,
             p99_ms > 0.9 * max_ms, total_ms > lock_ms + commit_ms / 2
         FROM (SHOW STATEMENTS VERBOSE) s WHERE statement LIKE 'UPDATE t SET n = n%'";
     let all = text(&first, "SHOW STATEMENTS VERBOSE").await;
