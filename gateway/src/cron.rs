@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
-use quorate_planner::functions::time::crontab::next_of_job;
+use quorate_planner::functions::time::crontab::is_job_due;
 use quorate_planner::print::literal;
 use quorate_planner::types::Zone;
 use quorate_services::timetable::{Entry, Timetable, Window};
@@ -24,20 +24,28 @@ const JOBS: &str =
     "SELECT jobid, schedule, command, database, username, nodename FROM cron.job WHERE active";
 const END_INTERRUPTED: &str = "UPDATE cron.job_run_details
     SET status = 'failed', return_message = 'server restarted'
-    WHERE status IN ('starting', 'running')";
+    WHERE runid IN (SELECT runid FROM cron.job_run_details
+        WHERE status IN ('starting', 'running') FOR UPDATE SKIP LOCKED)";
 
 /// The state of the task.
 #[derive(Default)]
 pub(crate) struct Runs {
     timetable: Timetable,
-    /// Set once the runs of earlier owners are marked as failed.
-    running: Option<Arc<Running>>,
+    /// Whether the runs of earlier owners are marked as failed.
+    has_ended_earlier: bool,
+    running: Arc<Running>,
 }
 
 struct Running {
     seats: Semaphore,
     /// The process id of each job that runs.
     sessions: Mutex<BTreeMap<u64, i32>>,
+}
+
+impl Default for Running {
+    fn default() -> Self {
+        Self { seats: Semaphore::new(RUNNING_MAX), sessions: Mutex::default() }
+    }
 }
 
 struct Job {
@@ -65,8 +73,7 @@ impl Entry for Job {
     }
 
     fn is_due(&self, window: Window) -> bool {
-        let next = next_of_job(&self.schedule, window.since, self.zone);
-        matches!(next, Ok(Some(next)) if next <= window.until)
+        is_job_due(&self.schedule, (window.since, window.until), self.zone).unwrap_or(false)
     }
 }
 
@@ -76,7 +83,8 @@ async fn query(
     home: &str,
     sql: &str,
 ) -> SqlResult<Vec<Vec<Option<String>>>> {
-    let mut session = LocalSession::of_task(gateway, (FIRST_NAME, home), &[])?;
+    let mut session =
+        LocalSession::of_task(gateway, (FIRST_NAME, home), &[("lock_timeout", "5s")])?;
     match session.catalog().has_cron_jobs() {
         true => Ok(session.query(sql).await?.rows),
         false => {
@@ -93,19 +101,16 @@ pub(crate) async fn start_due(gateway: &Arc<Gateway>, runs: &mut Runs) -> SqlRes
     let mut jobs = Vec::new();
     let name: Arc<str> = home.clone().unwrap_or_else(|| gateway.database().into());
     if whole.of(&home).cron_relations().next().is_some() && !gateway.stop.has_begun() {
-        if runs.running.is_none() {
+        if !runs.has_ended_earlier {
             query(gateway, &name, END_INTERRUPTED).await?;
-            let seats = Semaphore::new(RUNNING_MAX);
-            runs.running = Some(Arc::new(Running { seats, sessions: Mutex::default() }));
+            runs.has_ended_earlier = true;
         }
         let rows = query(gateway, &name, JOBS).await?;
         jobs.extend(rows.into_iter().filter_map(|row| Job::of(row, zone)));
     }
-    let Some(running) = runs.running.as_ref().filter(|_| !gateway.stop.has_begun()) else {
-        return Ok(());
-    };
+    let running = &runs.running;
     for (id, pid) in running.sessions.lock().iter() {
-        if jobs.iter().all(|job| job.id != *id) {
+        if !gateway.stop.has_begun() && jobs.iter().all(|job| job.id != *id) {
             gateway.cancels.interrupt(*pid, false);
         }
     }
@@ -168,13 +173,11 @@ async fn run_command(
         return Err(SqlError::unsupported("a job on another host"));
     }
     let catalog = gateway.catalog.current();
-    if !catalog.access().role_named(&job.user).map_or(gateway.is_open(), |role| role.can.login) {
+    if !catalog.access().role_named(&job.user).is_some_and(|role| role.can.login) {
         let message = format!("role \"{}\" is not permitted to log in", job.user);
         return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION, message));
     }
-    // A forwarded commit would not check the task's claim (rule J1).
-    let settings = [("application_name", "pg_cron"), ("quorate.forward_statements", "off")];
-    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let settings = vec![(String::from("application_name"), String::from("pg_cron"))];
     let hello = Hello { user: job.user.clone(), database: job.database.clone(), settings };
     LocalSession::run_registered(gateway, (hello, registration), &job.command).await
 }

@@ -20,7 +20,7 @@ const MODIFIED: &str = "Fri, 01 Jan 2027 00:00:00 GMT";
 pub struct Objects {
     /// Their contents.
     pub all: BTreeMap<String, Bytes>,
-    /// Those with this prefix cannot be deleted.
+    /// The objects with this prefix cannot be deleted.
     pub locked: Option<String>,
 }
 

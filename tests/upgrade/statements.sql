@@ -321,4 +321,4 @@ CREATE TABLE expiring (until timestamptz) WITH (ttl_expiration_expression = 'unt
 
 -- format 42: ScheduledSql
 CREATE EXTENSION pg_cron
-SELECT cron.schedule('yearly', '@yearly', 'SELECT 1')
+SELECT cron.schedule_in_database('yearly', '@yearly', 'SELECT 1', 'quorate', 'quorate')

@@ -145,8 +145,8 @@ const LISTINGS: [Listing; 10] = [
                WHEN 'm' THEN 'materialized view' WHEN 'p' THEN 'partitioned table' \
                ELSE 'table' END, \
                array_to_string(c.relacl, E'\\n'), \
-               (SELECT string_agg(attname || E':\\n  ' || array_to_string(attacl, E'\\n  '), E'\\n' \
-               ORDER BY attnum) FROM pg_catalog.pg_attribute \
+               (SELECT string_agg(attname || E':\\n  ' || array_to_string(attacl, E'\\n  '), \
+               E'\\n' ORDER BY attnum) FROM pg_catalog.pg_attribute \
                WHERE attrelid = c.oid AND NOT attisdropped AND attacl IS NOT NULL), \
                (SELECT string_agg(polname \
                || CASE WHEN polpermissive THEN '' ELSE ' (RESTRICTIVE)' END \

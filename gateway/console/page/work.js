@@ -129,7 +129,7 @@ const jobTable = (rows) => table(rows, [
 const isTask = (job) => job.state === "active";
 
 const taskTable = (rows) => table(rows, [
-  ["Task", (task) => task.description],
+  ["Task", (task) => task.description, "one-line"],
   ["Node", (task) => (task.node === null ? "all" : nodeName(task.node))],
   ["Phase", (task) => task.phase],
   ["Rows", (task) => count(task.rows || null), "number"],

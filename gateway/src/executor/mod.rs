@@ -80,6 +80,7 @@ use recorder::Recorder;
 pub use rows::{Params, RowSource, TextFormat};
 pub use settings::SessionSettings;
 use settings::defs::ROLE;
+pub(crate) use settings::expires_rows;
 use settings::in_use::InUse;
 pub(crate) use settings::{CtidOutput, system_count, system_duration};
 pub(crate) use statement::by_key::KeyQuery;

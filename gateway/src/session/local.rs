@@ -40,7 +40,7 @@ impl LocalSession {
     }
 
     /// Opens a session for a background task, with the rights of a role that need not be able to
-    /// connect. Nothing is forwarded, because each commit must check the task's claim (rule J1).
+    /// connect.
     pub(crate) fn of_task(
         gateway: &Arc<Gateway>,
         (user, database): (&str, &str),
@@ -48,7 +48,6 @@ impl LocalSession {
     ) -> Result<Self, SqlError> {
         let fixed = [
             ("role", "none"),
-            ("quorate.forward_statements", "off"),
             ("quorate.repeat_transactions", "off"),
             ("default_transaction_isolation", "read committed"),
             ("default_transaction_read_only", "off"),
@@ -84,6 +83,13 @@ impl LocalSession {
             (Some(Given::Complete(tag)), _) => Ok(tag),
             _ => Ok(String::new()),
         }
+    }
+
+    /// Lets others see and cancel the session, and lets it pass the policies that its role's tables
+    /// force on their owner.
+    pub(crate) fn for_upkeep(&mut self, registration: &Registration) {
+        self.0.registered(registration, Default::default());
+        self.0.executor.apply_changes();
     }
 
     /// The catalog of the open transaction, or else the newest.

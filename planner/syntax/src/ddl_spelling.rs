@@ -5,6 +5,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::reader::Reader;
+use crate::templates::end_of;
 use crate::tokens::is_word;
 
 /// As an operator class: the column is one of a key's `INCLUDE`.
@@ -53,7 +54,26 @@ pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpa
             out.push(token.clone());
         }
     }
+    if creates && of_table {
+        parameters_first(&mut out);
+    }
     Ok(out)
+}
+
+/// Puts `WITH (…)` before `PARTITION BY …`, where sqlparser reads it.
+fn parameters_first(tokens: &mut [TokenWithSpan]) {
+    let start = end_of(tokens, |at| {
+        is_word(tokens.get(at), "partition") && is_word(tokens.get(at + 1), "by")
+    });
+    let rest = &mut tokens[start..];
+    let after_list = |open: usize| {
+        let inside = rest.get(open + 1..).filter(|_| rest[open].token == Token::LParen)?;
+        Some(open + 2 + end_of(inside, |_| false)).filter(|end| *end <= rest.len())
+    };
+    let with = after_list(3).filter(|with| is_word(rest.get(*with), "with"));
+    if let Some((with, end)) = with.and_then(|with| Some((with, after_list(with + 1)?))) {
+        rest[..end].rotate_left(with);
+    }
 }
 
 /// Consumes a clause about where and how a relation is stored.

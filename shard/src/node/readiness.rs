@@ -150,9 +150,9 @@ impl Node {
         others.retain(|node| *node != self.id() && !self.is_lost(*node));
         let answers = join_all(others.iter().copied().map(ask)).await;
         let is_whole = answers.iter().all(Option::is_some);
-        let own = (self.id(), Some(self.status(true).await.ranges));
+        let local = (self.id(), Some(self.status(true).await.ranges));
         let mut survey = Survey::default();
-        for (node, replicas) in others.into_iter().zip(answers).chain([own]) {
+        for (node, replicas) in others.into_iter().zip(answers).chain([local]) {
             replicas.into_iter().flatten().for_each(|replica| survey.add(node.0, replica));
         }
         (survey, is_whole)

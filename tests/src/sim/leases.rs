@@ -38,7 +38,8 @@ pub(super) async fn start(
     Client::connect(up)?.query(table).await?;
     // No slot has two runs, so a job that runs twice makes more rows than there were slots.
     let job = "CREATE TABLE ticks AS SELECT now() AS at; CREATE EXTENSION pg_cron;
-        SELECT cron.schedule('2 seconds', 'INSERT INTO ticks VALUES (now())')";
+        SELECT cron.schedule_in_database('tick', '2 seconds', 'INSERT INTO ticks VALUES (now())',
+            'quorate', 'quorate')";
     Client::connect(up)?.query(job).await?;
     let started = Arc::default();
     let mut tasks = Vec::new();

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_planner::functions::time::crontab::is_job_due;
+use quorate_planner::types::Zone;
 use quorate_tests::cluster::{Cluster, Demo};
 use quorate_tests::postgres::program;
 use quorate_tests::process::wait_until_async;
@@ -71,6 +73,12 @@ async fn a_role_has_its_own_jobs_which_run_with_its_rights() {
     assert_eq!(text(&bob, "SELECT cron.unschedule('sleep')").await, "t");
     wait_for(&client, sleeps, "0").await;
 
+    text(&client, "ALTER ROLE bob RENAME TO rob").await;
+    let refused =
+        "SELECT count(*) > 0 FROM cron.job_run_details WHERE return_message LIKE '%log in'";
+    wait_for(&client, refused, "t").await;
+    text(&client, "ALTER ROLE rob RENAME TO bob").await;
+
     let elsewhere = "SELECT cron.schedule_in_database('a', '1 second', 'VACUUM', 'other')";
     let id = text(&client, elsewhere).await;
     let run = format!("SELECT max(return_message) FROM cron.job_run_details WHERE jobid = {id}");
@@ -126,4 +134,23 @@ async fn another_node_takes_over_and_the_paused_one_commits_nothing() {
         .await;
     wait_for(&client, &format!("SELECT bool_and(pid <> {pid}) AND count(*) > 2 FROM done"), "t")
         .await;
+}
+
+#[test]
+fn a_schedule_is_due_at_its_times_in_its_zone() {
+    // 2027-02-28 23:00:00 in UTC, and so midnight in Berlin.
+    const NOW: u64 = 1_803_855_600;
+    for (schedule, zone, is_due) in [
+        ("0 23 $ * *", "UTC", true),
+        ("0 23 $ * *", "Europe/Berlin", false),
+        ("@monthly", "Europe/Berlin", true),
+        ("0 23 * * SUN", "GMT", true),
+        ("0 23 */2 * SUN", "GMT", false),
+        ("* * 31 2 *", "UTC", false),
+        ("10 seconds", "UTC", true),
+    ] {
+        let zone = Zone::of_setting(zone).expect("a zone");
+        assert_eq!(is_job_due(schedule, (NOW - 1, NOW), zone), Ok(is_due), "{schedule}");
+        assert_eq!(is_job_due(schedule, (NOW, NOW + 1), zone), Ok(false), "{schedule}");
+    }
 }

@@ -1,9 +1,10 @@
 //! Rows that expire, on three nodes.
 
-use quorate_tests::bank;
+use quorate_tests::cluster::Demo;
 use quorate_tests::postgres::program;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
+use quorate_tests::{bank, permit};
 use tokio_postgres::Client;
 
 use crate::dumps::{dump, restore};
@@ -62,7 +63,8 @@ async fn the_owner_deletes_them_and_keys_and_triggers_see_it() {
 async fn an_index_finds_them_in_all_partitions() {
     let database = Database::create().await;
     let client = connect(&database).await;
-    let table = "CREATE TABLE event (kind int, \"At\" timestamptz) PARTITION BY LIST (kind);
+    let table = "CREATE TABLE event (kind int, \"At\" timestamptz) PARTITION BY LIST (kind)
+            WITH (ttl_expiration_expression = '\"At\"', ttl_job_cron = '@yearly');
         CREATE TABLE event_1 PARTITION OF event FOR VALUES IN (1);
         CREATE TABLE event_2 PARTITION OF event DEFAULT;
         CREATE INDEX ON event (\"At\");
@@ -104,7 +106,7 @@ async fn the_expression_follows_what_it_names_and_is_dumped() {
     let database = Database::create().await;
     let client = connect(&database).await;
     let table = "CREATE FUNCTION grace(timestamptz) RETURNS timestamptz STABLE RETURN $1;
-        CREATE TABLE t (at timestamptz, local timestamp, n int)
+        CREATE TABLE t (at timestamptz, local timestamp, n int) PARTITION BY LIST (n)
             WITH (ttl = on, ttl_expiration_expression = 'grace(at)', ttl_delete_batch_size = 7);
         ALTER TABLE t RENAME at TO until; ALTER FUNCTION grace RENAME TO mercy";
     text(&client, table).await;
@@ -125,6 +127,7 @@ async fn the_expression_follows_what_it_names_and_is_dumped() {
         ("ALTER TABLE t DROP until", "2BP01"),
         ("ALTER TABLE t ALTER until TYPE text", "42883"),
         ("DROP FUNCTION mercy", "2BP01"),
+        ("ALTER TABLE t SET (ttl_expiration_expression = '(t).until')", "0A000"),
         ("CREATE TABLE u (n int) WITH (ttl_pause = true)", "22023"),
         ("CREATE TABLE u (n int) WITH (ttl_expiration_expression = 'n')", "42804"),
         ("CREATE TABLE u WITH (ttl_expiration_expression = 'now') AS SELECT now()", "0A000"),
@@ -144,4 +147,59 @@ async fn the_expression_follows_what_it_names_and_is_dumped() {
     text(&client, "ALTER TABLE t ADD e timestamptz, SET (ttl_expiration_expression = 'e')").await;
     text(&client, "ALTER TABLE t RESET (ttl)").await;
     assert_eq!(options(&client, "t").await, "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_other_role_gets_the_owners_rights_or_holds_up_its_rows() {
+    let _permit = permit::light().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let with = format!("WITH (ttl_expiration_expression = 'until', {EACH_SECOND})");
+    let tables = format!(
+        "CREATE ROLE app; CREATE SCHEMA app AUTHORIZATION app;
+        CREATE TABLE shared (id int PRIMARY KEY, until timestamptz) {with};
+        CREATE TABLE named (id int PRIMARY KEY, until timestamptz) {with};
+        GRANT ALL ON shared TO app; GRANT REFERENCES, INSERT ON named TO app; SET ROLE app;
+        CREATE FUNCTION app.rise() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN ALTER ROLE app SUPERUSER; RETURN old; END';
+        CREATE TRIGGER rise AFTER DELETE ON shared EXECUTE FUNCTION app.rise();
+        CREATE TABLE app.child (id int REFERENCES named ON DELETE CASCADE);
+        CREATE TRIGGER rise AFTER DELETE ON app.child EXECUTE FUNCTION app.rise();
+        INSERT INTO shared VALUES (1, now()); INSERT INTO named VALUES (1, now());
+        CREATE TABLE app.slow (until timestamptz) {with}; INSERT INTO app.slow VALUES (now());
+        CREATE FUNCTION app.wait() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN PERFORM pg_sleep(3600); RETURN old; END';
+        CREATE TRIGGER wait BEFORE DELETE ON app.slow EXECUTE FUNCTION app.wait()"
+    );
+    text(&client, &tables).await;
+    text(&client, "RESET ROLE").await;
+    let refused =
+        "SELECT count(DISTINCT description) FROM (SHOW JOBS) j WHERE error LIKE 'trigger rise%'";
+    wait_for(&client, refused, "2").await;
+    assert_eq!(text(&client, "SELECT rolsuper FROM pg_roles WHERE rolname = 'app'").await, "f");
+    let slow = "SELECT count(*) FROM pg_stat_activity
+        WHERE application_name = 'expiry' AND query LIKE '%DELETE FROM app.slow%'";
+    wait_for(&client, slow, "1").await;
+
+    let others = format!(
+        "SET ROLE app;
+        CREATE TABLE app.event (kind int, until timestamptz) PARTITION BY LIST (kind) {with};
+        CREATE TABLE app.brief PARTITION OF app.event FOR VALUES IN (1);
+        CREATE TABLE app.kept PARTITION OF app.event FOR VALUES IN (2);
+        ALTER TABLE app.kept SET (ttl_expiration_expression = 'until', ttl_pause);
+        INSERT INTO app.event VALUES (1, now()), (2, now());
+        ALTER TABLE app.event ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; RESET ROLE"
+    );
+    text(&client, &others).await;
+    wait_for(&client, "SELECT kind FROM app.event", "2").await;
+
+    text(&client, "ALTER SYSTEM SET quorate.expire_rows = false").await;
+    let job = text(
+        &client,
+        "SELECT job FROM (SHOW JOBS) j WHERE state = 'running' AND description LIKE '%slow'",
+    )
+    .await;
+    text(&client, &format!("CANCEL JOB {job}")).await;
+    wait_for(&client, slow, "0").await;
+    text(&client, "DROP TABLE app.slow").await;
 }

@@ -117,10 +117,10 @@ async fn a_node_is_ready_when_it_has_caught_up_although_a_range_is_lost() {
     let missed = applied(&cluster, 0).await;
     cluster.restart(1);
     wait_until_ready(&cluster, 1).await;
-    let own = applied(&cluster, 1).await;
+    let local = applied(&cluster, 1).await;
     assert!(
-        missed.iter().all(|(range, index)| own.get(range) >= Some(index)),
-        "{own:?} {missed:?}"
+        missed.iter().all(|(range, index)| local.get(range) >= Some(index)),
+        "{local:?} {missed:?}"
     );
 
     cluster.kill(2);

@@ -162,7 +162,7 @@ pub(super) async fn apply(
 /// Whether a backup writes a file of this name, or such a temporary file.
 fn is_own(file: &str) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    let is_stem = |stem: &str| stem.len() >= 8 && is_number(stem);
+    let is_stem = |stem: &str| stem.len() == 8 && stem.starts_with('0') && is_number(stem);
     let fixed = [FILE, PARTIAL_FILE, OWNER_FILE, super::earlier::FILE];
     match file.split('.').collect::<Vec<_>>()[..] {
         [stem, "zst"] if is_stem(stem) => true,
@@ -239,7 +239,9 @@ mod tests {
         {
             assert!(is_own(own), "{own}");
         }
-        for other in ["notes.txt", "1.zst", "MANIFEST.old", "00000012.zst.md5", "a.1.partial"] {
+        for other in
+            ["notes.txt", "20270105.zst", "MANIFEST.old", "00000012.zst.md5", "a.1.partial"]
+        {
             assert!(!is_own(other), "{other}");
         }
     }

@@ -77,6 +77,8 @@ impl Executor {
         let stays = !rehearses && matches!(described.reach(catalog), Known::Stays);
         // The other node would not restrict the statement's code.
         let stays = stays || self.restriction != Restriction::None;
+        // Nor would its commit check the claim of a task (rule J1).
+        let stays = stays || quorate_kvclient::claims::held().is_some();
         if stays || !settings.forwards_statements || !self.can_travel() {
             return None;
         }

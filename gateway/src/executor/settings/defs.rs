@@ -17,6 +17,8 @@ use quorate_planner::types::text::{self, cut_name};
 
 use crate::DATABASE;
 
+/// Whether the rows of any table expire.
+pub(crate) const EXPIRE_ROWS: &str = "quorate.expire_rows";
 /// The database whose jobs of `pg_cron` are run.
 pub(crate) const CRON_DATABASE: &str = "cron.database_name";
 /// The time zone of their schedules.
@@ -306,6 +308,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("quorate.ctid_output", Kind::OneOf(&["auto", "key", "number"]), "auto"),
     setting("quorate.describe_domains", Kind::Bool, "on"),
     setting("quorate.distribute_queries", Kind::Bool, "on"),
+    setting(EXPIRE_ROWS, Kind::Bool, "on"),
     setting("quorate.forward_statements", Kind::Bool, "on"),
     setting(LEADERS_SETTING, Kind::Locality, ""),
     setting(LOAD_AS, Kind::Fixed, ""),

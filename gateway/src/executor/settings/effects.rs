@@ -6,7 +6,7 @@ use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::roles::RoleOp;
 use quorate_planner::error::{SqlError, SqlState};
 
-use super::defs::{CRON_DATABASE, CRON_ZONE};
+use super::defs::{CRON_DATABASE, CRON_ZONE, EXPIRE_ROWS};
 
 /// What a statement sets a value for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,9 +37,11 @@ pub(crate) fn stored_by(op: &DdlOp) -> Option<(Level, &str, &str)> {
 pub(crate) fn without_effect(name: &str, level: Level) -> Option<SqlError> {
     let name = name.to_ascii_lowercase();
     let (levels, statements): (&[Level], _) = match &*name {
-        "quorate.check_interval" | "quorate.max_slot_age" | CRON_DATABASE | CRON_ZONE => {
-            (&[Level::System], "ALTER SYSTEM")
-        }
+        "quorate.check_interval"
+        | "quorate.max_slot_age"
+        | CRON_DATABASE
+        | CRON_ZONE
+        | EXPIRE_ROWS => (&[Level::System], "ALTER SYSTEM"),
         LEADERS_SETTING => (&[Level::Database, Level::System], "ALTER DATABASE or ALTER SYSTEM"),
         ONLY_DATABASE => (&[Level::Role], "ALTER ROLE, without IN DATABASE"),
         _ => return None,

@@ -32,6 +32,13 @@ pub(crate) fn system_duration(
     Duration::from_millis(defs::millis(system_text(catalog, name)).unwrap_or(0))
 }
 
+/// Whether the rows of any table expire.
+pub(crate) fn expires_rows(catalog: &quorate_planner::catalog::CatalogSnapshot) -> bool {
+    let value = system_text(catalog, defs::EXPIRE_ROWS);
+    find(defs::EXPIRE_ROWS)
+        .is_some_and(|def| def.check(value, def.default).is_ok_and(|value| value == "on"))
+}
+
 /// The value of a setting of the cluster.
 pub(crate) fn system_text<'c>(
     catalog: &'c quorate_planner::catalog::CatalogSnapshot,

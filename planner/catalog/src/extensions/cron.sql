@@ -65,7 +65,7 @@ DECLARE
     role_id oid := (SELECT oid FROM pg_roles WHERE rolname = username);
     known oid := (SELECT oid FROM pg_database WHERE datname = database);
 BEGIN
-    IF may_log_in IS NULL AND username <> current_user THEN
+    IF may_log_in IS NULL THEN
         RAISE 'role "%" does not exist', username USING ERRCODE = '42704';
     ELSIF NOT may_log_in THEN
         RAISE 'role "%" can not log in', username USING ERRCODE = '28000';

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_bind::tree::Expr;
 use quorate_catalog::TableDef;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{columns_of, parse};
@@ -146,6 +147,15 @@ pub(super) fn check(sql: &str, table: &TableDef, build: &Build<'_>) -> SqlResult
         let message = format!("{EXPRESSION} must be type timestamp with time zone, not type {ty}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             .with_hint("A timestamp without a zone needs AT TIME ZONE."));
+    }
+    // A dump could not create the table before a function of its rows, nor that before the table.
+    let is_row = |part: &Expr| part.ty.oid() == table.id.row_type_oids().0;
+    if value.contains(&is_row)
+        || columns_of(sql).iter().any(|name| table.column_named(name).is_none())
+    {
+        return Err(SqlError::unsupported(format_args!(
+            "a whole row or a system column in {EXPRESSION}"
+        )));
     }
     if value.volatility() == Volatility::Volatile {
         let message = format!("functions in {EXPRESSION} must not be volatile");

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use chrono::{DateTime, FixedOffset, TimeZone, Utc};
+use chrono::{DateTime, Datelike as _, FixedOffset, NaiveDate, TimeZone, Utc};
 use chrono_tz::Tz;
 use croner::Cron;
 use quorate_types::Zone;
@@ -26,22 +26,49 @@ fn invalid(line: &str, why: &str) -> SqlError {
 /// # Errors
 /// `22023` if the line is invalid.
 pub fn next_time(line: &str, after: u64) -> Result<Option<u64>, SqlError> {
-    next_in(line, after, &Utc)
+    Ok(next_in(&parsed(line)?, after, &Utc))
 }
 
-fn next_in(line: &str, after: u64, zone: &impl TimeZone) -> Result<Option<u64>, SqlError> {
-    let cron = Cron::from_str(line).map_err(|error| invalid(line, &error.to_string()))?;
-    let after = DateTime::from_timestamp(after.cast_signed(), 0).unwrap_or_default();
-    let next = cron.find_next_occurrence(&after.with_timezone(zone), false).ok();
-    Ok(next.and_then(|next| u64::try_from(next.timestamp()).ok()))
+fn parsed(line: &str) -> Result<Cron, SqlError> {
+    Cron::from_str(line).map_err(|error| invalid(line, &error.to_string()))
 }
 
-/// Like [`next_time`], for the schedule of a job of `pg_cron`. That may be a number of seconds, and
+fn instant<Z: TimeZone>(seconds: u64, zone: &Z) -> DateTime<Z> {
+    DateTime::from_timestamp(seconds.cast_signed(), 0).unwrap_or_default().with_timezone(zone)
+}
+
+fn next_in(cron: &Cron, after: u64, zone: &impl TimeZone) -> Option<u64> {
+    let next = cron.find_next_occurrence(&instant(after, zone), false).ok()?;
+    u64::try_from(next.timestamp()).ok()
+}
+
+/// The search for a day that never comes takes long, so the days are tested first.
+fn is_due_in(cron: &Cron, (since, until): (u64, u64), zone: &impl TimeZone) -> bool {
+    let days = instant(since, zone).date_naive().iter_days();
+    let matches = |day: NaiveDate| {
+        let weekday = croner::Weekday::from_days_from_sunday(day.weekday().num_days_from_sunday());
+        let is_day = cron.pattern.day_match(day.year(), day.month(), day.day(), weekday);
+        cron.pattern.month_match(day.month()).unwrap_or(false) && is_day.unwrap_or(false)
+    };
+    days.take_while(|day| *day <= instant(until, zone).date_naive()).any(matches)
+        && next_in(cron, since, zone).is_some_and(|next| next <= until)
+}
+
+/// Whether a valid line matches a time after `since`, up to and including `until`.
+pub fn is_due(line: &str, since: u64, until: u64) -> bool {
+    parsed(line).is_ok_and(|cron| is_due_in(&cron, (since, until), &Utc))
+}
+
+/// Like [`is_due`], for the schedule of a job of `pg_cron`. That may be a number of seconds, and
 /// has `$` for the last day of a month.
 ///
 /// # Errors
 /// `22023` if the schedule is invalid, `0A000` for `@reboot`.
-pub fn next_of_job(schedule: &str, after: u64, zone: Zone) -> Result<Option<u64>, SqlError> {
+pub fn is_job_due(
+    schedule: &str,
+    (since, until): (u64, u64),
+    zone: Zone,
+) -> Result<bool, SqlError> {
     let wrong = || {
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid schedule: {schedule}"))
             .with_hint("Use cron format (e.g. 5 4 * * *), or interval format '[1-59] seconds'")
@@ -49,7 +76,7 @@ pub fn next_of_job(schedule: &str, after: u64, zone: Zone) -> Result<Option<u64>
     let line = match schedule.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
         [count, "second" | "seconds"] => {
             let step = count.parse().ok().filter(|step: &u64| (1..60).contains(step));
-            return step.map(|step| Some((after / step + 1) * step)).ok_or_else(wrong);
+            return step.map(|step| since / step < until / step).ok_or_else(wrong);
         }
         ["@reboot" | "@restart"] => {
             return Err(SqlError::unsupported(format_args!("the schedule {schedule}"))
@@ -62,17 +89,19 @@ pub fn next_of_job(schedule: &str, after: u64, zone: Zone) -> Result<Option<u64>
         }
         _ => return Err(wrong()),
     };
-    let offset = || zone.offset_at(after.cast_signed() * SECOND) / SECOND;
-    match zone.name().parse::<Tz>() {
-        Ok(zone) => next_in(&line, after, &zone),
-        Err(_) => next_in(&line, after, &FixedOffset::east_opt(offset() as i32).ok_or_else(wrong)?),
-    }
-    .map_err(|_| wrong())
+    let cron = parsed(&line).map_err(|_| wrong())?;
+    let offset = || (zone.offset_at(until.cast_signed() * SECOND) / SECOND) as i32;
+    Ok(match zone.name().parse::<Tz>() {
+        Ok(zone) => is_due_in(&cron, (since, until), &zone),
+        Err(_) => {
+            is_due_in(&cron, (since, until), &FixedOffset::east_opt(offset()).ok_or_else(wrong)?)
+        }
+    })
 }
 
 pub(crate) fn define(all: &mut Registry) {
     all.add("pg_check_schedule(text) bool", |_, v| {
-        next_of_job(string(&v[0])?, 0, Zone::utc()).map(|_| Datum::Bool(true))
+        is_job_due(string(&v[0])?, (0, 0), Zone::utc()).map(|_| Datum::Bool(true))
     });
 }
 

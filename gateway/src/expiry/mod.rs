@@ -3,35 +3,37 @@
 //! A run lists the keys of the expired rows in a held cursor, so it has no transaction between two
 //! batches. Each `DELETE` evaluates the expiry again (rule J3).
 
+mod table;
+
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{Either, select};
 use quorate_kvclient::runtime;
+use quorate_planner::catalog::Link;
 use quorate_planner::catalog::expressions::{column_plus, parse};
-use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::tables::expiry::Expiry;
-use quorate_planner::catalog::{CatalogSnapshot, Link, ObjectId};
-use quorate_planner::error::{SqlError, SqlResult};
-use quorate_planner::functions::time::crontab::next_time;
-use quorate_planner::names::QualifiedName;
+use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::print::literal;
 use quorate_services::jobs;
-use quorate_services::timetable::{Entry, Timetable, Window};
+use quorate_services::timetable::Timetable;
 use quorate_txn::injected_bugs::Bug;
+use table::Table;
 use tokio::sync::Mutex;
 
 use crate::Gateway;
 use crate::session::local::LocalSession;
 
-const SCHEDULE: &str = "@hourly";
 const SELECT_BATCH: u32 = 500;
 const DELETE_BATCH: u32 = 100;
 /// The most keys in a cursor. A run opens another if it has deleted any of these.
 const LISTED_MAX: usize = 1_000_000;
 /// After a batch, all runs of the cluster rest this many times as long as it took.
 const REST: u32 = 3;
-const REST_MAX: Duration = Duration::from_secs(1);
-const SETTINGS: [(&str, &str); 5] = [
+/// The longest rest, and the longest that a run keeps the others waiting.
+const TURN_MAX: Duration = Duration::from_secs(1);
+const SETTINGS: [(&str, &str); 6] = [
+    ("application_name", "expiry"),
     ("TimeZone", "UTC"),
     ("DateStyle", "ISO, MDY"),
     ("IntervalStyle", "postgres"),
@@ -47,48 +49,13 @@ pub(crate) struct Runs {
     turn: Arc<Mutex<()>>,
 }
 
-/// What a run assumes about its table.
-#[derive(PartialEq, Eq)]
-struct Table {
-    id: ObjectId,
-    name: QualifiedName,
-    owner: String,
-    expiry: Expiry,
-}
-
-impl Table {
-    fn of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<Self> {
-        let def = catalog.table_by_id(id)?;
-        let expiry = def.expiry.as_deref().filter(|expiry| !expiry.is_paused)?.clone();
-        let owner = catalog.access().name_of(catalog.access().owner(On::Object(id))).to_owned();
-        Some(Self {
-            id,
-            name: def.name.with_database(catalog.home().as_deref().or(def.name.database())),
-            owner,
-            expiry,
-        })
-    }
-
-    fn sql(&self) -> String {
-        self.name.without_database().sql_with_schema()
-    }
-}
-
-impl Entry for Table {
-    fn id(&self) -> u64 {
-        self.id.0
-    }
-
-    fn is_due(&self, window: Window) -> bool {
-        let next = next_time(self.expiry.schedule.as_deref().unwrap_or(SCHEDULE), window.since);
-        matches!(next, Ok(Some(next)) if next <= window.until)
-    }
-}
-
 /// Starts the runs that are due.
 pub(crate) async fn start_due(gateway: &Arc<Gateway>, runs: &mut Runs) -> SqlResult<()> {
     let whole = gateway.catalog.current();
-    let tables = whole.linked(Link::Expiry).filter_map(|id| Table::of(&whole, id)).collect();
+    let tables = whole.linked_tables(Link::Expiry).filter(|_| !gateway.stop.has_begun());
+    let tables =
+        tables.filter_map(|def| Table::of(&whole.of(&def.name.database().map(Into::into)), def.id));
+    let tables = tables.collect();
     let run = |table| expire(gateway.clone(), table, runs.turn.clone());
     runs.timetable.start_due((&gateway.kv, "expiry"), tables, run).await
 }
@@ -96,9 +63,19 @@ pub(crate) async fn start_due(gateway: &Arc<Gateway>, runs: &mut Runs) -> SqlRes
 /// One run. It is a job if it finds a row or fails.
 async fn expire(gateway: Arc<Gateway>, table: Table, turn: Arc<Mutex<()>>) {
     let description = format!("delete expired rows of {}", table.name.dotted());
+    let registration = gateway.cancels.register(runtime::random_i32());
     let begin = async {
+        if let Some(trigger) = &table.untrusted_trigger {
+            let message = format!(
+                "{trigger} would run another role's function as {}; give the function to that \
+                 role, or make it SECURITY DEFINER",
+                table.owner
+            );
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
         let database = table.name.database().unwrap_or(gateway.database());
-        let session = LocalSession::of_task(&gateway, (&table.owner, database), &SETTINGS)?;
+        let mut session = LocalSession::of_task(&gateway, (&table.owner, database), &SETTINGS)?;
+        session.for_upkeep(&registration);
         let mut run = Run { gateway: &gateway, table: &table, turn: &turn, session, left: None };
         run.list().await.map(|keys| (run, keys))
     };
@@ -108,7 +85,7 @@ async fn expire(gateway: Arc<Gateway>, table: Table, turn: Arc<Mutex<()>>) {
     }
     let work = async {
         let (run, keys) = begun?;
-        run.finish(keys).await
+        jobs::unless_canceled(run.finish(keys)).await
     };
     if let Err(error) = gateway.jobs.run(description, work).await {
         let code = error.sqlstate.code();
@@ -131,6 +108,18 @@ fn may_be_of_rows(error: &SqlError) -> bool {
     code == "55P03" || !["08", "25", "3D", "42", "53", "55", "57", "58", "XX"].contains(&&code[..2])
 }
 
+/// Does some work when the other runs are idle, or have worked for long.
+async fn in_turn<T>(turn: &Mutex<()>, work: impl Future<Output = T>) -> T {
+    let held = turn.lock().await;
+    match select(Box::pin(work), Box::pin(runtime::pause(TURN_MAX))).await {
+        Either::Left((done, _)) => done,
+        Either::Right(((), work)) => {
+            drop(held);
+            work.await
+        }
+    }
+}
+
 struct Run<'a> {
     gateway: &'a Gateway,
     table: &'a Table,
@@ -147,11 +136,13 @@ impl Run<'_> {
     }
 
     fn condition(&self) -> String {
-        format!("({}) <= pg_catalog.now()", self.table.expiry.sql)
+        let excluded = self.table.excluded.iter().map(|oid| format!(" AND tableoid <> {oid}"));
+        format!("({}) <= pg_catalog.now(){}", self.table.expiry.sql, String::from_iter(excluded))
     }
 
     /// Opens the cursor, and returns its first keys.
     async fn list(&mut self) -> SqlResult<Vec<String>> {
+        let turn = self.turn;
         let wider = indexable(&self.table.expiry.sql).unwrap_or_default();
         let declare = format!(
             "CLOSE ALL; DECLARE expired NO SCROLL CURSOR WITH HOLD FOR \
@@ -159,12 +150,14 @@ impl Run<'_> {
             self.table.sql(),
             self.condition()
         );
-        let _turn = self.turn.lock().await;
-        if !self.is_current() {
-            return Ok(Vec::new());
-        }
-        self.session.query(&declare).await?;
-        self.fetch().await
+        let list = async {
+            if !self.is_current() {
+                return Ok(Vec::new());
+            }
+            self.session.query(&declare).await?;
+            self.fetch().await
+        };
+        in_turn(turn, list).await
     }
 
     async fn fetch(&mut self) -> SqlResult<Vec<String>> {
@@ -220,15 +213,19 @@ impl Run<'_> {
 
     async fn delete_in_turn(&mut self, keys: &[String]) -> SqlResult<usize> {
         let clock = self.gateway.kv.clock();
-        let turn = self.turn.lock().await;
         let began = clock.monotonic();
-        let deleted = self.delete(keys).await;
-        let ended = match deleted {
-            Ok(_) if self.is_current() => self.session.query("COMMIT").await.and(deleted),
-            _ => self.session.query("ROLLBACK").await.and(deleted).map(|_| 0),
+        let turn = self.turn;
+        let batch = async {
+            let began = clock.monotonic();
+            let deleted = self.delete(keys).await;
+            let ended = match deleted {
+                Ok(_) if self.is_current() => self.session.query("COMMIT").await.and(deleted),
+                _ => self.session.query("ROLLBACK").await.and(deleted).map(|_| 0),
+            };
+            runtime::pause(((clock.monotonic() - began) * REST).min(TURN_MAX)).await;
+            ended
         };
-        runtime::pause(((clock.monotonic() - began) * REST).min(REST_MAX)).await;
-        drop(turn);
+        let ended = in_turn(turn, batch).await;
         let Expiry { select_rate, delete_rate, .. } = self.table.expiry;
         let rates = [select_rate, delete_rate].into_iter().flatten();
         if let Some(rate) = rates.filter(|rate| *rate > 0).min() {

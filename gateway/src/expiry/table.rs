@@ -1,0 +1,108 @@
+//! What a run assumes about its table. The run ends when any of it changes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_planner::catalog::roles::On;
+use quorate_planner::catalog::tables::Action;
+use quorate_planner::catalog::tables::expiry::Expiry;
+use quorate_planner::catalog::tables::foreign_keys::referring_to_rows;
+use quorate_planner::catalog::triggers::{TriggerDef, TriggerEvent, TriggerFunction};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_planner::functions::time::crontab;
+use quorate_planner::names::QualifiedName;
+use quorate_services::timetable::{Entry, Window};
+
+use crate::executor::expires_rows;
+
+const SCHEDULE: &str = "@hourly";
+
+#[derive(PartialEq, Eq)]
+pub(super) struct Table {
+    pub id: ObjectId,
+    /// With its database.
+    pub name: QualifiedName,
+    pub owner: String,
+    pub expiry: Expiry,
+    /// The oids of the partitions that have another expiry.
+    pub excluded: Vec<u32>,
+    /// A trigger that would run another role's code with the owner's rights.
+    pub untrusted_trigger: Option<String>,
+}
+
+impl Table {
+    /// `None` if the table's rows do not expire now. The catalog is that of the table's database.
+    pub fn of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<Self> {
+        let def = catalog.table_by_id(id).filter(|_| expires_rows(catalog))?;
+        let expiry = def.expiry.as_deref().filter(|expiry| !expiry.is_paused)?.clone();
+        let owner = catalog.access().owner(On::Object(id));
+        let partitions = catalog.with_partitions(def).into_iter().skip(1);
+        let excluded = partitions.filter(|part| part.expiry.is_some());
+        let excluded = excluded.flat_map(|part| catalog.with_partitions(&part));
+        Some(Self {
+            id,
+            name: def.name.with_database(catalog.home().as_deref()),
+            owner: catalog.access().name_of(owner).to_owned(),
+            expiry,
+            excluded: excluded.map(|part| part.id.oid()).collect(),
+            untrusted_trigger: untrusted_trigger(catalog, def, owner),
+        })
+    }
+
+    pub fn sql(&self) -> String {
+        self.name.without_database().sql_with_schema()
+    }
+}
+
+impl Entry for Table {
+    fn id(&self) -> u64 {
+        self.id.0
+    }
+
+    fn is_due(&self, window: Window) -> bool {
+        let line = self.expiry.schedule.as_deref().unwrap_or(SCHEDULE);
+        crontab::is_due(line, window.since, window.until)
+    }
+}
+
+/// Searches the tables that a delete can change. The privileges `TRIGGER` and `REFERENCES` must not
+/// be enough to become the owner, who has not even asked for this delete.
+fn untrusted_trigger(
+    catalog: &CatalogSnapshot,
+    table: &Arc<TableDef>,
+    owner: ObjectId,
+) -> Option<String> {
+    let access = catalog.access();
+    let is_trusted = |id: ObjectId| {
+        catalog.routine_by_id(id).is_none_or(|routine| {
+            routine.properties.is_security_definer
+                || access.has_rights_of(access.owner(On::Object(id)), owner)
+        })
+    };
+    let is_untrusted = |trigger: &&TriggerDef| {
+        let fires =
+            |event: &TriggerEvent| matches!(event, TriggerEvent::Delete | TriggerEvent::Update);
+        let mut called = trigger.condition.iter().flat_map(|sql| catalog.named_in(sql));
+        trigger.events.iter().any(fires)
+            && (matches!(trigger.function, TriggerFunction::Routine(id) if !is_trusted(id))
+                || !called.all(is_trusted))
+    };
+    let mut seen = BTreeSet::new();
+    let mut reached = vec![table.clone()];
+    while let Some(table) = reached.pop() {
+        if !seen.insert(table.id) {
+            continue;
+        }
+        for holder in catalog.ancestors(&table).chain([&table]) {
+            if let Some(trigger) = holder.rules.triggers.iter().find(is_untrusted) {
+                return Some(format!("trigger {} on {}", trigger.name, holder.name.dotted()));
+            }
+        }
+        let acts = |action| !matches!(action, Action::NoAction | Action::Restrict);
+        let keys = referring_to_rows(catalog, table.id);
+        let children = keys.filter(|(_, key)| acts(key.on_delete) || acts(key.on_update));
+        reached
+            .extend(children.map(|(child, _)| child).chain(catalog.partitions(table.id)).cloned());
+    }
+    None
+}
