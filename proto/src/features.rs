@@ -123,6 +123,12 @@ features! {
     Claims = 42, "stored owners of background tasks";
     RowExpiry = 42, "rows that expire";
     ScheduledSql = 42, "the extension pg_cron";
+    Inheritance = 43, "table inheritance";
+    UserRanges = 43, "range types of users";
+    UserOperators = 43, "operators and casts of users";
+    Xml = 43, "the type xml";
+    Geometry = 43, "the geometric types";
+    SmallExtensions = 43, "cube, fuzzystrmatch, intarray and other small extensions";
 }
 
 /// The format of the first release.

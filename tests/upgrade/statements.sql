@@ -322,3 +322,6 @@ CREATE TABLE expiring (until timestamptz) WITH (ttl_expiration_expression = 'unt
 -- format 42: ScheduledSql
 CREATE EXTENSION pg_cron
 SELECT cron.schedule_in_database('yearly', '@yearly', 'SELECT 1', 'quorate', 'quorate')
+
+-- format 43: Inheritance
+CREATE TABLE heir () INHERITS (loaded)

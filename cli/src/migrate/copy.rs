@@ -86,7 +86,10 @@ pub async fn relay(from: &mut Session, to: &mut Session, table: &Table, done: &C
 }
 
 async fn has_rows(session: &mut Session, table: &Table) -> Outcome<bool> {
-    Ok(session.row(&format!("SELECT EXISTS (SELECT FROM {})", table.sql)).await?.is_true(0))
+    Ok(session
+        .row(&format!("SELECT EXISTS (SELECT FROM {})", table.without_children()))
+        .await?
+        .is_true(0))
 }
 
 /// Copies a table. Rows of an earlier attempt stay only if they are those of the snapshot.
@@ -97,10 +100,10 @@ async fn copy_table([from, to]: &mut [Session; 2], table: &Table, done: &Counter
             return Ok(());
         }
         let mut writer = to.writer_of(table).await?;
-        match writer.run(&format!("TRUNCATE {}", table.sql)).await {
+        match writer.run(&format!("TRUNCATE {}", table.without_children())).await {
             // A foreign key is in the way, which this session does not check.
             Err(error) if error.code() == Some("0A000") => {
-                writer.run(&format!("DELETE FROM {}", table.sql)).await?;
+                writer.run(&format!("DELETE FROM {}", table.without_children())).await?;
             }
             done => done?,
         }

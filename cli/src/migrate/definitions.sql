@@ -13,6 +13,10 @@ SELECT 'PARTITIONING ' || n.nspname || '.' || c.relname,
         pg_get_expr(c.relpartbound, c.oid), CASE WHEN c.relkind = 'p' THEN pg_get_partkeydef(c.oid) END)
 FROM {RELATIONS} WHERE c.relkind = 'p' OR c.relkind = 'r' AND c.relispartition;
 
+SELECT 'PARENTS ' || n.nspname || '.' || c.relname, string_agg(h.inhparent::regclass::text, ', ' ORDER BY h.inhseqno)
+FROM {RELATIONS} JOIN pg_inherits AS h ON h.inhrelid = c.oid
+WHERE c.relkind = 'r' AND NOT c.relispartition GROUP BY 1;
+
 SELECT CASE WHEN c.relkind = 'v' THEN 'VIEW ' ELSE 'MATERIALIZED VIEW ' END || n.nspname || '.' || c.relname,
     concat_ws(' ', CASE WHEN c.relkind = 'v' THEN c.reloptions::text END, pg_get_viewdef(c.oid))
 FROM {RELATIONS} WHERE c.relkind IN ('v', 'm');

@@ -55,6 +55,11 @@ impl Table {
         Vec::from_iter(wanted.map(|column| identifier(&column.name))).join(", ")
     }
 
+    /// The table in a statement that is not about the rows of its children.
+    pub fn without_children(&self) -> String {
+        format!("{}{}", if self.is_partitioned { "" } else { "ONLY " }, self.sql)
+    }
+
     /// Whether changes of its rows can be published.
     pub fn is_publishable(&self) -> bool {
         !self.is_partitioned && !self.is_unlogged

@@ -100,7 +100,7 @@ impl Link<'_> {
         self.follower.run(&refresh).await?;
         for table in &stale {
             say!("copying {} anew", table.label);
-            self.follower.run(&format!("DELETE FROM {}", table.sql)).await?;
+            self.follower.run(&format!("DELETE FROM {}", table.without_children())).await?;
             if self.leader.side() == Side::Quorate {
                 let Table { sql, schema, .. } = table;
                 let role = &self.name;

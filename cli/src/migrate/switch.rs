@@ -82,7 +82,7 @@ impl Move {
         let [leader, follower] = self.sides();
         for table in tables.iter().filter(|table| table.is_unlogged && !table.is_partitioned) {
             let mut writer = follower.writer_of(table).await?;
-            writer.run(&format!("DELETE FROM {}", table.sql)).await?;
+            writer.run(&format!("DELETE FROM {}", table.without_children())).await?;
             copy::relay(leader, &mut writer, table, &Counter::default()).await?;
         }
         inventory::carry_sequences(leader, follower).await?;

@@ -39,7 +39,17 @@ const SECTIONS: [(&str, &str); 5] = [
 ];
 
 /// The titles of single lines, each with a query for its values.
-const LINES: [(&str, &str); 3] = [
+const LINES: [(&str, &str); 5] = [
+    (
+        "Inherits",
+        "inhparent::regclass::text FROM pg_catalog.pg_inherits, pg_catalog.pg_class c \
+         WHERE inhrelid = $1 AND c.oid = inhrelid AND NOT relispartition",
+    ),
+    (
+        "Child tables",
+        "inhrelid::regclass::text FROM pg_catalog.pg_inherits, pg_catalog.pg_class c \
+         WHERE inhparent = $1 AND c.oid = inhrelid AND NOT relispartition",
+    ),
     (
         "Partition key",
         "pg_get_partkeydef(partrelid) FROM pg_catalog.pg_partitioned_table WHERE partrelid = $1",

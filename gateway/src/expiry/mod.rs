@@ -147,7 +147,7 @@ impl Run<'_> {
         let declare = format!(
             "CLOSE ALL; DECLARE expired NO SCROLL CURSOR WITH HOLD FOR \
              SELECT ctid FROM {} WHERE {wider}{} LIMIT {LISTED_MAX}",
-            self.table.sql(),
+            self.table.sql,
             self.condition()
         );
         let list = async {
@@ -243,7 +243,7 @@ impl Run<'_> {
             if Bug::ExpiryUnchecked.is_injected() { "true".into() } else { self.condition() };
         let sql = format!(
             "BEGIN; DELETE FROM {} WHERE ctid = ANY ({}::pg_catalog.tid[]) AND {condition}",
-            self.table.sql(),
+            self.table.sql,
             literal(&format!("{{{}}}", keys.join(",")))
         );
         let tag = self.session.query(&sql).await?.tag;

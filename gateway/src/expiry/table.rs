@@ -22,6 +22,8 @@ pub(super) struct Table {
     pub id: ObjectId,
     /// With its database.
     pub name: QualifiedName,
+    /// How a statement names it. Children do not inherit the expiry.
+    pub sql: String,
     pub owner: String,
     pub expiry: Expiry,
     /// The oids of the partitions that have another expiry.
@@ -42,15 +44,12 @@ impl Table {
         Some(Self {
             id,
             name: def.name.with_database(catalog.home().as_deref()),
+            sql: def.sql_without_children(),
             owner: catalog.access().name_of(owner).to_owned(),
             expiry,
             excluded: excluded.map(|part| part.id.oid()).collect(),
             untrusted_trigger: untrusted_trigger(catalog, def, owner),
         })
-    }
-
-    pub fn sql(&self) -> String {
-        self.name.without_database().sql_with_schema()
     }
 }
 

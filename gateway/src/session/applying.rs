@@ -9,7 +9,6 @@ use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::KvTxn;
 use quorate_planner::names::QualifiedName;
-use quorate_replication::incoming::publisher::quoted;
 use quorate_replication::incoming::table::{Input, Write};
 use tokio::sync::mpsc;
 
@@ -121,7 +120,8 @@ impl Applier {
             (Err(error), Some(checks)) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {
                 self.run("ROLLBACK TO truncation").await?;
                 for table in tables {
-                    self.run_on(table, &format!("DELETE FROM {}", quoted(table)), None).await?;
+                    let target = self.catalog().expect_table(table)?.sql_without_children();
+                    self.run_on(table, &format!("DELETE FROM {target}"), None).await?;
                 }
                 for check in checks {
                     if self.run(&check).await? > 0 {

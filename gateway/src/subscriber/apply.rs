@@ -16,7 +16,7 @@ use quorate_replication::incoming::messages::{
     Event, Relation, RowChange, confirmation, violation,
 };
 use quorate_replication::incoming::pending::Pending;
-use quorate_replication::incoming::publisher::{self, Publisher, SILENCE_MAX, failure, quoted};
+use quorate_replication::incoming::publisher::{self, Publisher, SILENCE_MAX, failure};
 use quorate_replication::incoming::table::{Table, has_replica_triggers, local};
 use quorate_replication::position::Lsn;
 use quorate_services::subscriptions::{Progress, Subscription, TableState, state_of};
@@ -248,8 +248,8 @@ impl Applying<'_> {
             queries.push(format!(
                 "SELECT 1 FROM {} AS c WHERE ROW({from}) IS NOT NULL
                  AND NOT EXISTS (SELECT FROM {} AS p WHERE ({to}) = ({from})) LIMIT 1",
-                quoted(&child.name),
-                quoted(&parent.name)
+                child.sql_without_children(),
+                parent.sql_without_children()
             ));
         }
         queries
@@ -262,7 +262,7 @@ impl Applying<'_> {
         self.flush().await?;
         self.open().await?;
         let names = Vec::from_iter(tables.iter().map(|table| &table.name));
-        let list = Vec::from_iter(names.iter().map(|name| quoted(name))).join(", ");
+        let list = Vec::from_iter(tables.iter().map(|table| table.target.as_str())).join(", ");
         let sql = format!("TRUNCATE {list} {clauses}");
         let catalog = self.session.catalog();
         let owner = |table: &Table| {

@@ -12,7 +12,7 @@ use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_replication::incoming::messages::Relation;
-use quorate_replication::incoming::publisher::{Published, Publisher, failure, quoted};
+use quorate_replication::incoming::publisher::{Published, Publisher, failure};
 use quorate_replication::incoming::table::{Table, copy_statement, local};
 use quorate_replication::position::Lsn;
 use quorate_services::subscriptions::{Subscription, TableState};
@@ -85,7 +85,7 @@ impl Copier {
     /// Removes the rows of an interrupted copy, unless the table has got others since.
     async fn empty(&mut self, job: &mut Job) -> SqlResult<()> {
         let name = &job.name;
-        let table = quoted(&job.name);
+        let table = local(&self.session.catalog(), name)?.sql_without_children();
         self.session.begin().await?;
         self.session.run(&format!("LOCK TABLE {table}")).await?;
         let count = format!("SELECT pg_catalog.count(*) FROM {table}");
@@ -114,7 +114,7 @@ impl Copier {
             self.empty(job).await?;
         }
         self.session.begin().await?;
-        let any = format!("SELECT 1 FROM {} LIMIT 1", quoted(&name));
+        let any = format!("SELECT 1 FROM {} LIMIT 1", table.target);
         let most = match table.has_triggers || self.session.run_on(&name, &any, None).await? > 0 {
             true => u64::MAX,
             false => self.worker.definition.chunk_bytes.unwrap_or(CHUNK_BYTES),

@@ -75,6 +75,8 @@ fn noted(command: String, state: SqlState, message: &str, r: &mut Reader<'_>) ->
 pub struct LockTable {
     /// The tables.
     pub tables: Vec<QualifiedName>,
+    /// The places of those that are named with `ONLY`.
+    pub only: Vec<usize>,
     /// The mode.
     pub mode: TableMode,
     /// `NOWAIT`
@@ -85,8 +87,9 @@ pub struct LockTable {
 pub(crate) fn lock_table(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     r.take("table");
     let mut tables = Vec::new();
+    let mut only = Vec::new();
     loop {
-        r.take("only");
+        only.extend(r.take("only").then_some(tables.len()));
         tables.push(r.object()?);
         r.take_token(&Token::Mul);
         if !r.take_token(&Token::Comma) {
@@ -101,5 +104,5 @@ pub(crate) fn lock_table(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
         false => TableMode::AccessExclusive,
     };
     let nowait = r.take("nowait");
-    Ok(StatementKind::LockTable(LockTable { tables, mode, nowait }))
+    Ok(StatementKind::LockTable(LockTable { tables, only, mode, nowait }))
 }

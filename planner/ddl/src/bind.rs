@@ -149,11 +149,17 @@ impl DdlOp {
                 Ok(())
             }
             Self::Listed(ListedOp { action: ListedAction::Publish(change), .. }) => {
+                change.add_children(build.catalog);
                 change.bind_filters(build.catalog, |sql, table| bind_filter(sql, table, build))
             }
             _ => Ok(()),
         }?;
         match op {
+            Self::Table(TableOp::Create { .. } | TableOp::Alter { .. })
+                if op.concerns_inheritance(build.catalog) =>
+            {
+                op.bound_with_relatives(self, build)
+            }
             Self::Table(
                 TableOp::Create { .. } | TableOp::Alter { .. } | TableOp::AlterRelation { .. },
             )

@@ -181,6 +181,7 @@ impl Search<'_> {
         let follows =
             table.partition_of.is_some() && matches!(self.op, DdlOp::Table(TableOp::Alter { .. }));
         let may_go = |part| match part {
+            Part::Default(place) if self.op.drops_below(table, &table.columns[place].name) => false,
             Part::Default(_) | Part::DomainCopy => !follows,
             // The statement has dealt with the tables that it drops.
             Part::ForeignKey(_) | Part::Parent | Part::TriggerState => false,

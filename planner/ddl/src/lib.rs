@@ -26,6 +26,7 @@ mod dependents;
 pub mod extensions;
 pub mod grants;
 pub mod indexes;
+mod inheritance;
 pub mod listed;
 pub mod locks;
 pub mod messages;

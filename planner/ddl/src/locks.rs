@@ -33,8 +33,11 @@ pub struct Trial {
 
 /// Whether a change only validates constraints, which writers already obey.
 pub fn only_validates(op: &DdlOp) -> bool {
-    let validates =
-        |alteration: &Alteration| matches!(alteration, Alteration::Validate(_) | Alteration::Only);
+    let validates = |alteration: &Alteration| match alteration {
+        Alteration::Validate(_) | Alteration::Only | Alteration::Descendants(_) => true,
+        Alteration::Then(op) => only_validates(op),
+        _ => false,
+    };
     let DdlOp::Table(TableOp::Alter { alterations, .. }) = op else { return false };
     alterations.iter().all(validates)
 }

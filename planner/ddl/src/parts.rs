@@ -63,7 +63,12 @@ fn trials(
                 TypeAlteration::AddCheck(check) => {
                     let name = messages::short_name(&format!("domain {}", domain.name.local()));
                     let sql = with_column_renamed(&check.sql, "value", &column.name)?;
-                    let check = NewCheck { name: Some(name.clone()), sql, columns: vec![] };
+                    let check = NewCheck {
+                        name: Some(name.clone()),
+                        sql,
+                        columns: vec![],
+                        no_inherit: false,
+                    };
                     ops.push(alter_only(table, Alteration::AddCheck(check, false)));
                     ops.push(drop_constraint(table, name));
                 }
@@ -240,6 +245,10 @@ impl DdlOp {
         {
             for alteration in alterations {
                 let Alteration::Then(op) = alteration else { continue };
+                if matches!(**op, Self::Table(TableOp::Alter { .. })) {
+                    parts.extend(op.parts(catalog)?);
+                    continue;
+                }
                 parts.push(DdlOp::clone(op));
                 if !alterations.contains(&Alteration::Only) {
                     parts.extend(op.recordings_of_partitions(catalog));
@@ -346,13 +355,13 @@ impl DdlOp {
         let recordings = options.recordings.iter().filter(|one| one.reaches_partitions());
         let recordings = Vec::from_iter(recordings.cloned());
         let parent = catalog.table(table).filter(|_| !options.is_only && !recordings.is_empty());
-        let all = parent.map(|parent| catalog.with_partitions(parent)).unwrap_or_default();
+        let all = parent.map(|parent| catalog.with_descendants(parent)).unwrap_or_default();
         let options = TableOptions { recordings, ..TableOptions::default() };
         let record = |partition: &Arc<TableDef>| {
             let table = partition.name.clone();
             Self::Table(TableOp::SetOptions { table, if_exists: false, options: options.clone() })
         };
-        all.iter().skip(1).map(record).collect()
+        all.into_iter().skip(1).map(record).collect()
     }
 
     /// The change, and what follows from it for the partitions of its tables.
@@ -389,7 +398,12 @@ impl DdlOp {
                 vec![Self::Table(TableOp::Drop { names, if_exists: *if_exists, cascade: *cascade })]
             }
             Self::Table(TableOp::Truncate { names, only, restart, cascade }) => {
-                let names = all(names);
+                let roots = names.iter().filter(|name| !only.contains(name));
+                let roots = roots.filter_map(|name| catalog.table(name));
+                let mut names = names.clone();
+                for table in roots.flat_map(|table| catalog.with_descendants(table)) {
+                    names.extend((!names.contains(&table.name)).then(|| table.name.clone()));
+                }
                 let only = only.clone();
                 vec![Self::Table(TableOp::Truncate {
                     names,
@@ -428,7 +442,7 @@ impl DdlOp {
 }
 
 /// Gives new checks the names that they get in a table, which they have in its partitions too.
-fn with_named_checks(table: &TableDef, alterations: &[Alteration]) -> Vec<Alteration> {
+pub(crate) fn with_named_checks(table: &TableDef, alterations: &[Alteration]) -> Vec<Alteration> {
     let mut table = table.clone();
     let mut alterations = alterations.to_vec();
     for alteration in &mut alterations {

@@ -10,7 +10,6 @@ use sqlparser::ast::{ObjectType, Statement};
 use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::constraints::exclusion_syntax;
-use crate::constraints::syntax::has_no_inherit;
 use crate::indexes::IndexOp;
 use crate::statement::{DdlOp, Parsed};
 use crate::tables::recording::Recording;
@@ -72,7 +71,6 @@ pub fn after_create_domain(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan
 /// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
 pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
     let is_unlogged = tokens.get(1).and_then(word).as_deref() == Some("unlogged");
-    let is_uninherited = has_no_inherit(tokens);
     let (mut tokens, parse) = (tokens.to_vec(), |tokens: &[TokenWithSpan]| parsed(tokens, whole));
     let excluding = exclusion_syntax::take(&mut tokens, whole, &parse)?;
     let mut tokens = ddl_spelling::known(&tokens, whole)?;
@@ -87,8 +85,8 @@ pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>>
         return Ok(Some(op));
     }
     let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
-    if let DdlOp::Table(TableOp::Create { name, partitioning: Some(_), .. }) = &op
-        && is_uninherited
+    if let DdlOp::Table(TableOp::Create { name, checks, partitioning: Some(_), .. }) = &op
+        && checks.iter().any(|check| check.no_inherit)
     {
         return Err(crate::messages::no_inherit(name));
     }

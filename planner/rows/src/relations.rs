@@ -31,7 +31,9 @@ impl<'a> Writes<'a> {
         let assigned = values.filter_map(|(place, _)| modify.table.columns.get(*place));
         let generated = modify.table.columns.iter().filter(|column| column.generated.is_some());
         // A trigger may change any column, and a row may move to another partition.
-        let is_plain = leaf.rules.triggers.is_empty() && leaf.partition_of.is_none();
+        let is_plain = leaf.rules.triggers.is_empty()
+            && leaf.partition_of.is_none()
+            && leaf.id == modify.table.id;
         let names = assigned.chain(generated).map(|column| column.name.as_str());
         Self {
             inserts: has(Effect::Insert),
@@ -113,6 +115,9 @@ pub fn relations_of<'a>(
     for modify in commands {
         all.add(modify.table.id, TableMode::RowExclusive);
         for leaf in &modify.leaves {
+            if !leaf.def.parents.is_empty() {
+                all.add(leaf.def.id, TableMode::RowExclusive);
+            }
             left.extend(all.follow_keys(&leaf.def, &Writes::of(modify, &leaf.def)));
         }
     }

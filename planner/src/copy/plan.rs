@@ -46,7 +46,7 @@ pub fn query_of(copy: &Copy, catalog: &CatalogSnapshot) -> SqlResult<String> {
         [] => stored.map(|column| quoted(&column.name)).collect(),
         names => names.iter().map(|name| quoted(name)).collect(),
     };
-    Ok(format!("SELECT {} FROM {}", columns.join(", "), name.sql_with_schema()))
+    Ok(format!("SELECT {} FROM {}", columns.join(", "), table.sql_without_children()))
 }
 
 /// A planned `COPY FROM`.

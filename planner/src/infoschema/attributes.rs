@@ -82,8 +82,8 @@ fn add_dropped(out: &mut Relation, id: ObjectId, number: i16) {
 fn add_columns(about: &About<'_>, out: &mut Relation, id: ObjectId, columns: &[&ColumnDef]) {
     let access = about.catalog.access();
     let granted = access.of(On::Object(id)).map_or(&[][..], |def| &def.columns);
-    let is_inherited = about.catalog.table_by_id(id).is_some_and(|def| def.partition_of.is_some());
     let table = about.catalog.table_by_id(id);
+    let is_partition = table.is_some_and(|def| def.partition_of.is_some());
     let dropped = table.map_or(&[][..], |table| &table.recorded.dropped_columns);
     let mut columns = columns.iter();
     for number in 1..=(columns.len() + dropped.len()) as i16 {
@@ -94,6 +94,7 @@ fn add_columns(about: &About<'_>, out: &mut Relation, id: ObjectId, columns: &[&
         add(out, id.oid(), number.into(), column);
         let grants = granted.iter().filter(|(id, _)| *id == column.id).flat_map(|(_, all)| all);
         let recorded = &column.recorded;
+        let parents = table.map_or(0, |def| about.catalog.parents_with_column(def, &column.name));
         out.amend(row! {
             attstattarget: recorded.statistics.map_or(-1, i32::from),
             attcompression: String::from_iter(recorded.compression),
@@ -101,8 +102,8 @@ fn add_columns(about: &About<'_>, out: &mut Relation, id: ObjectId, columns: &[&
             atthasdef: expression_of(about, column).is_some(),
             attidentity: column.identity.map_or("", |always| if always { "a" } else { "d" }),
             attgenerated: if column.generated.is_some() { "s" } else { "" },
-            attislocal: !is_inherited,
-            attinhcount: i32::from(is_inherited),
+            attislocal: !is_partition && (parents == 0 || !recorded.is_only_inherited),
+            attinhcount: parents + usize::from(is_partition),
             attacl: unless_empty(grants.map(|grant| grant_shown(access, grant)).collect()),
             attoptions: unless_empty(recorded.parameters.shown()),
         });

@@ -95,7 +95,7 @@ fn add_table(about: &About<'_>, out: &mut Relation, table: &TableDef) {
         relchecks: table.checks.len(),
         relhasrules: kind == 'm',
         relhastriggers: has_triggers(about, table),
-        relhassubclass: has_partitions,
+        relhassubclass: has_partitions || about.catalog.children(table.id).next().is_some(),
         relrowsecurity: table.rules.has_row_security,
         relforcerowsecurity: table.rules.forces_row_security,
         relispopulated: table.materialized.as_ref().is_none_or(|query| query.populated),

@@ -165,7 +165,9 @@ fn add_check(
     (place, check): (usize, &CheckDef),
 ) {
     add(about, out, (check_oid(of.0, place), 'c'), &of.1.with_local(&check.name));
-    out.amend(row! { convalidated: check.valid, conbin: &check.sql });
+    out.amend(
+        row! { convalidated: check.valid, connoinherit: check.no_inherit, conbin: &check.sql },
+    );
 }
 
 pub(super) fn pg_constraint(about: &About<'_>, out: &mut Relation) {
@@ -176,6 +178,9 @@ pub(super) fn pg_constraint(about: &About<'_>, out: &mut Relation) {
             add_check(about, out, (table.id, &table.name), (place, check));
             let mut of_parent = about.parent(table).into_iter().flat_map(|of| &of.checks);
             amend_table(out, table, of_parent.any(|other| other.name == check.name));
+            if let parents @ 1.. = about.catalog.parents_with_check(table, &check.name) {
+                out.amend(row! { conislocal: !check.is_only_inherited, coninhcount: parents });
+            }
             out.amend(row! { conkey: unless_empty(numbers_in(table, &check.sql)) });
         }
         (0..table.foreign_keys.len()).for_each(|place| add_foreign_key(about, out, table, place));

@@ -294,6 +294,9 @@ impl Dependencies<'_> {
         self.relation(table);
         table.shown_indexes().for_each(|index| self.index(table, index));
         self.constraints(table);
+        for parent in &table.parents {
+            self.add(relation(table.id), relation(*parent), NORMAL);
+        }
         if let Some(of) = &table.partition_of {
             self.add(relation(table.id), relation(of.parent), AUTOMATIC);
         }

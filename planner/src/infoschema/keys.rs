@@ -80,7 +80,8 @@ fn named(catalog: &CatalogSnapshot, name: &str, schema: Option<&str>) -> Vec<Obj
 
 fn children(catalog: &CatalogSnapshot, oid: u32) -> Vec<ObjectId> {
     let owners = catalog.owners_of(oid).into_iter();
-    let links = owners.flat_map(|id| [Link::RefersTo(id), Link::PartitionOf(id)]);
+    let links =
+        owners.flat_map(|id| [Link::RefersTo(id), Link::PartitionOf(id), Link::Inherits(id)]);
     sorted(links.flat_map(|link| catalog.linked(link)).collect())
 }
 

@@ -20,6 +20,9 @@ use super::relation::{Relation, row};
 
 pub(super) fn pg_inherits(about: &About<'_>, out: &mut Relation) {
     for table in about.tables() {
+        for (parent, number) in table.parents.iter().zip(1_i32..) {
+            out.add(row! { inhrelid: table.id.oid(), inhparent: parent.oid(), inhseqno: number });
+        }
         let Some(of) = &table.partition_of else { continue };
         out.add(row! { inhrelid: table.id.oid(), inhparent: of.parent.oid(), inhseqno: 1 });
         for index in table.shown_indexes() {

@@ -12,6 +12,8 @@ use crate::tokens::is_word;
 pub const INCLUDED: &str = "quorate_included";
 /// As a column's comment: its `UNIQUE` is `NULLS NOT DISTINCT`.
 pub const NULLS_EQUAL: &str = "quorate_nulls_equal";
+/// As the left operand of an `AND` around the condition of a check: `NO INHERIT`.
+pub const NO_INHERIT: &str = "quorate_no_inherit";
 
 /// Before a name among the referenced columns: `ON DELETE` sets this column of the child.
 pub const SET_ON_DELETE: &str = "quorate sets ";
@@ -95,6 +97,15 @@ fn tablespace(r: &mut Reader<'_>) -> SqlResult<()> {
     }
 }
 
+/// The places of the brackets of a `CHECK (…)` with which the tokens end, apart from its options.
+fn last_check(tokens: &[TokenWithSpan]) -> Option<(usize, usize)> {
+    let open = tokens.iter().rposition(|token| is_word(Some(token), "check"))? + 1;
+    let close = open + 1 + end_of(tokens.get(open + 1..)?, |_| false);
+    let is_option =
+        |token| ["not", "valid", "enforced"].iter().any(|word| is_word(Some(token), word));
+    tokens.get(close + 1..)?.iter().all(is_option).then_some((open, close))
+}
+
 /// Takes a clause of a column or constraint.
 fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -> SqlResult<bool> {
     let from = r.at;
@@ -140,6 +151,13 @@ fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -
     } else if !opens(3) && r.take_all(&["nulls", "not", "distinct"]) {
         let mark = Token::SingleQuotedString(NULLS_EQUAL.to_owned());
         out.extend([Token::make_keyword("COMMENT"), mark].map(placed));
+    } else if is_word(r.peek(), "no")
+        && let Some((open, close)) = last_check(out)
+        && r.take_all(&["no", "inherit"])
+    {
+        out.insert(close, placed(Token::RParen));
+        let mark = [Token::make_word(NO_INHERIT, None), Token::make_keyword("AND"), Token::LParen];
+        out.splice(open + 1..open + 1, mark.map(placed));
     } else {
         let idle = [
             ["no", "inherit"],

@@ -1,9 +1,10 @@
-//! `ONLY` before a table. sqlparser does not read the word, so the parsed table gets it as a hint.
+//! `ONLY` before a table, and `*` after one. sqlparser reads neither. The parsed table gets `ONLY` as
+//! a hint, and `*` says nothing.
 
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{self, TableFactor};
-use sqlparser::tokenizer::{Location, TokenWithSpan};
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 use crate::tokens::is_word;
 use crate::walk;
@@ -34,9 +35,58 @@ impl ast::VisitorMut for Mark {
 
 /// Marks the tables of a statement that follow `ONLY` in its tokens.
 pub(crate) fn mark(statement: &mut ast::Statement, tokens: &[TokenWithSpan]) {
-    let pairs = tokens.windows(2).filter(|pair| is_word(pair.first(), "only"));
-    let starts: Vec<Location> = pairs.map(|pair| pair[1].span.start).collect();
+    let places = (0..tokens.len()).filter(|at| is_word(tokens.get(*at), "only"));
+    let name = |at: usize| tokens[at + 1..].iter().find(|token| token.token != Token::LParen);
+    let starts: Vec<Location> = places.filter_map(name).map(|name| name.span.start).collect();
     if !starts.is_empty() {
         let _ = walk::visit_mut(statement, &mut Mark(starts));
     }
+}
+
+/// How far back the clause around a `*` is looked for.
+const CLAUSE_TOKENS_MAX: usize = 1000;
+
+/// The words that begin a clause with expressions.
+const CLAUSES: [&str; 8] =
+    ["select", "where", "by", "having", "set", "returning", "limit", "delete"];
+
+/// Whether the tokens end with the name of a table, so that a `*` after them is no operator.
+pub(crate) fn ends_with_table(tokens: &[TokenWithSpan]) -> bool {
+    let mut rest = tokens;
+    loop {
+        match rest {
+            [.., name] if !matches!(name.token, Token::Word(_)) => return false,
+            [before @ .., period, _] if period.token == Token::Period => rest = before,
+            [_, .., _] => break,
+            _ => return false,
+        }
+    }
+    let before = &rest[..rest.len() - 1];
+    let is_last = |word| is_word(before.last(), word);
+    if CLAUSES.iter().chain(&["distinct", "all"]).any(|word| is_word(rest.last(), word))
+        || is_last("from") && is_word(before.iter().rev().nth(1), "distinct")
+    {
+        return false;
+    }
+    if is_last("join") || is_last("update") && before.len() == 1 {
+        return true;
+    }
+    if !is_last("from") && before[before.len() - 1].token != Token::Comma {
+        return false;
+    }
+    let mut depth = 0;
+    let mut has_from = false;
+    for at in (0..before.len()).rev().take(CLAUSE_TOKENS_MAX) {
+        let is = |word| is_word(before.get(at), word);
+        match before[at].token {
+            Token::RParen | Token::RBracket => depth += 1,
+            Token::LParen | Token::LBracket if depth == 0 => return false,
+            Token::LParen | Token::LBracket => depth -= 1,
+            _ if depth > 0 => {}
+            _ if is("from") => has_from |= !is_word(before.get(at.wrapping_sub(1)), "distinct"),
+            _ if CLAUSES.into_iter().any(is) => return has_from,
+            _ => {}
+        }
+    }
+    false
 }

@@ -163,6 +163,10 @@ pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
             i += 1;
             continue;
         }
+        if token.token == Token::Mul && crate::only::ends_with_table(&out) {
+            i += 1;
+            continue;
+        }
         if token.token == Token::Colon {
             slice(token, next, &mut out);
             i += 1;

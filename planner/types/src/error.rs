@@ -56,6 +56,7 @@ INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     INVALID_USE_OF_ESCAPE = "2200C", "a SIMILAR TO pattern with too many marks";
     INVALID_ESCAPE_SEQUENCE = "22025", "a LIKE pattern that ends in its escape character";
     INVALID_REGULAR_EXPRESSION = "2201B", "not a regular expression";
+    INVALID_COLUMN_DEFINITION = "42611", "a column whose definitions conflict";
     DATA_EXCEPTION = "22000", "a value that does not fit";
     UNTRANSLATABLE_CHARACTER = "22P05", "a character that an encoding lacks";
     ARRAY_SUBSCRIPT_ERROR = "2202E", "a place outside a value";

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::changes::{Event, Past};
 use quorate_planner::catalog::databases::copies::Definitions;
-use quorate_planner::catalog::databases::selection::with_partitions;
+use quorate_planner::catalog::databases::selection::with_descendants;
 use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::sequences::decode_state;
 use quorate_planner::catalog::store::codec::{self, Definition};
@@ -107,7 +107,7 @@ impl CatalogHistory {
             let named = Vec::from_iter(all.iter().filter(is_meant).map(|table| table.name.clone()));
             let kept = match named.is_empty() {
                 true => Vec::new(),
-                false => chosen(&catalog, &with_partitions(&all, &named))?,
+                false => chosen(&catalog, &with_descendants(&all, &named))?,
             };
             let mut others = Definitions::of(&catalog);
             others.only_for(&Vec::from_iter(&kept));

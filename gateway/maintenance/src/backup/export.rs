@@ -14,7 +14,7 @@ use quorate_kvclient::retry::retrying;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn, runtime, tokens};
 use quorate_planner::catalog::TableDef;
-use quorate_planner::catalog::databases::selection::with_partitions;
+use quorate_planner::catalog::databases::selection::with_descendants;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::names::QualifiedName;
@@ -232,7 +232,7 @@ impl Backups {
         // Reading a page compares definitions with this gateway's catalog, which must not be older.
         self.catalog.refresh().await?;
         let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
-        let definitions = chosen(&catalog, &with_partitions(&all, tables))?;
+        let definitions = chosen(&catalog, &with_descendants(&all, tables))?;
         let mut others = read_definitions(&txn, &catalog).await?;
         if !tables.is_empty() {
             others.only_for(&definitions.iter().collect::<Vec<_>>());

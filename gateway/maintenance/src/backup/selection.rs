@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_planner::catalog::databases::MAIN;
-use quorate_planner::catalog::databases::selection::{moved_to, with_partitions};
+use quorate_planner::catalog::databases::selection::{moved_to, with_descendants};
 use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::ddl::sequences::change::rename_in;
@@ -69,10 +69,10 @@ fn select_tables(
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
     let renamed = wanted.iter().filter_map(|(name, to)| {
-        Some((name.local(), to.as_deref()?, with_partitions(&all, std::slice::from_ref(name))))
+        Some((name.local(), to.as_deref()?, with_descendants(&all, std::slice::from_ref(name))))
     });
     let renamed = Vec::from_iter(renamed);
-    let names = with_partitions(&all, &names);
+    let names = with_descendants(&all, &names);
     manifest.tables.retain(|table| names.contains(&table.definition.name));
     let Manifest { tables, definitions: others, .. } = manifest;
     if !renamed.is_empty() {

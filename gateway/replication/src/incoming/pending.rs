@@ -176,6 +176,7 @@ mod tests {
             |name: &str| Column { name: name.into(), cast: "text".into(), is_indexed: false };
         let table = Arc::new(Table {
             name: QualifiedName::public("t"),
+            target: "ONLY t".into(),
             columns: ["k", "a", "b"].map(column).into(),
             key: Key::Unique(vec![0]),
             has_triggers: false,

@@ -60,6 +60,8 @@ pub(super) enum Key {
 pub struct Table {
     /// The name.
     pub name: QualifiedName,
+    /// How a statement names its rows, without those of its children.
+    pub target: String,
     pub(super) columns: Vec<Column>,
     pub(super) key: Key,
     /// Whether triggers fire for replicas, which must see each change in its order.
@@ -217,6 +219,7 @@ impl Table {
         };
         Ok(Self {
             name: relation.name.clone(),
+            target: table.sql_without_children(),
             columns: relation.columns.iter().map(column).collect::<SqlResult<_>>()?,
             key: key_of(table, relation),
             has_triggers: has_replica_triggers(catalog, &relation.name),
@@ -254,7 +257,7 @@ impl Table {
             }
         }
         let tests = tests.join(" AND ");
-        let first = format!("SELECT ctid FROM {} AS t WHERE {tests} LIMIT 1", quoted(&self.name));
+        let first = format!("SELECT ctid FROM {} AS t WHERE {tests} LIMIT 1", self.target);
         format!("t.ctid = ({first}) AND {tests}")
     }
 
@@ -277,7 +280,7 @@ impl Table {
                 )));
             }
         };
-        let table = quoted(&self.name);
+        let table = &self.target;
         let sql = match new {
             None if values.0.is_empty() => format!("DELETE FROM {table} AS t WHERE {condition}"),
             None => format!("DELETE FROM {table} AS t USING {} WHERE {condition}", values.sql()),

@@ -110,7 +110,7 @@ fn replay(
 /// D7). `first_catalog` is that of its first snapshot.
 ///
 /// # Errors
-/// `40001` if it destroys a partition that its reads of the parent may have missed.
+/// `40001` if it destroys a partition or a child that its reads of the parent may have missed.
 pub fn keep_reads_of_destroyed(
     txn: &Txn,
     (pending, first_catalog): (&PendingSchema, &CatalogSnapshot),
@@ -124,16 +124,17 @@ pub fn keep_reads_of_destroyed(
             && !Bug::UnseenDestroyed.is_injected()
         {
             let was_attached = |table: &Arc<TableDef>| {
-                first_catalog
-                    .table_by_id(table.id)
-                    .is_some_and(|then| then.partition_of == table.partition_of)
+                first_catalog.table_by_id(table.id).is_some_and(|then| {
+                    then.partition_of == table.partition_of && then.parents == table.parents
+                })
             };
-            let mut line = std::iter::once(table).chain(base.catalog.ancestors(table));
-            if !txn.takes_snapshot()
-                && line.any(|table| table.partition_of.is_some() && !was_attached(table))
-            {
+            let is_below = |of: &TableDef| of.partition_of.is_some() || !of.parents.is_empty();
+            let line = base.catalog.with_parents(table).into_iter();
+            let mut line = line.chain(base.catalog.ancestors(table));
+            if !txn.takes_snapshot() && line.any(|table| is_below(table) && !was_attached(table)) {
                 let name = table.name.without_database();
-                return Err(conflict(format!("Partition \"{name}\" is newer than the snapshot.")));
+                let kind = if table.parents.is_empty() { "Partition" } else { "Child table" };
+                return Err(conflict(format!("{kind} \"{name}\" is newer than the snapshot.")));
             }
             txn.keep_reads_in(table.spans(), locks.excludes_writers_since(table.id))?;
         }

@@ -125,13 +125,13 @@ impl Executor {
             return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         let Locker { locks, info, .. } = self.locker(text);
-        for name in &lock.tables {
+        for (place, name) in lock.tables.iter().enumerate() {
             if self.txn.catalog().id_of_relation(name).is_none() {
                 self.txn.catch_up();
             }
             let mut wanted = LockSet::default();
             // After a wait, the name may stand for another table.
-            while let now = self.locks_of(name, lock.mode)?
+            while let now = self.locks_of(name, lock.mode, lock.only.contains(&place))?
                 && now != wanted
             {
                 wanted = now;
@@ -159,7 +159,12 @@ impl Executor {
     }
 
     /// The locks for a relation of `LOCK TABLE`. A view stands for the relations that it reads.
-    fn locks_of(&self, name: &QualifiedName, mode: TableMode) -> Result<LockSet, SqlError> {
+    fn locks_of(
+        &self,
+        name: &QualifiedName,
+        mode: TableMode,
+        is_only: bool,
+    ) -> Result<LockSet, SqlError> {
         let catalog = self.txn.catalog();
         let privileges = self.privileges();
         let id = catalog.id_of_relation(name).ok_or_else(|| SqlError::undefined_relation(name))?;
@@ -175,8 +180,9 @@ impl Executor {
         while let Some((id, through)) = left.pop() {
             privileges.check_lock(id, through, !mode.is_weak())?;
             locks.add_table(&catalog, id, mode);
-            let partitions = catalog.table_by_id(id).map(|table| catalog.with_partitions(table));
-            partitions.iter().flatten().for_each(|table| locks.add(&catalog, table.id, mode));
+            let table = catalog.table_by_id(id).filter(|of| !is_only || of.partitioning.is_some());
+            let below = table.map(|table| catalog.with_descendants(table));
+            below.iter().flatten().for_each(|table| locks.add(&catalog, table.id, mode));
             if let Some(view) = catalog.view_by_id(id).filter(|_| !seen.contains(&id)) {
                 let through = Some(id).filter(|_| !view.security_invoker);
                 let is_locked = |id: &ObjectId| catalog.sequence_by_id(*id).is_none();

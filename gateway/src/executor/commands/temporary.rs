@@ -64,8 +64,8 @@ impl Executor {
                 OnCommit::DeleteRows if table.partitioning.is_some() => {}
                 OnCommit::DeleteRows if self.needs_truncation(&name) => {
                     let op = DdlOp::Table(TableOp::Truncate {
-                        names: vec![name],
-                        only: Vec::new(),
+                        names: vec![name.clone()],
+                        only: vec![name],
                         restart: false,
                         cascade: false,
                     });
@@ -74,7 +74,7 @@ impl Executor {
                     }
                 }
                 OnCommit::DeleteRows => {
-                    let delete = format!("DELETE FROM {}", name.sql_with_schema());
+                    let delete = format!("DELETE FROM ONLY {}", name.sql_with_schema());
                     let statement = parse(&delete)?.swap_remove(0);
                     let plan = Box::pin(self.plan_to_run(&statement)).await?;
                     Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;

@@ -85,7 +85,8 @@ impl Binder<'_> {
         let (factor, alias) = Factor::of(written)?;
         let (rel, mut item) = match factor {
             Factor::Table(TableItem { name, is_only, sample }) => {
-                let (rel, item) = self.relation(name, alias.as_ref().map(|alias| alias.name))?;
+                let (rel, item) =
+                    self.relation(name, alias.as_ref().map(|alias| alias.name), is_only)?;
                 let rel = if is_only { self.without_partitions(rel, &item) } else { rel };
                 let rel =
                     sample.iter().try_fold(rel, |rel, sample| self.sampled(rel, &item, sample))?;

@@ -25,6 +25,7 @@ mod from;
 mod grouping;
 mod hypothetical;
 mod in_lists;
+mod inheritance;
 mod inlining;
 mod insert;
 mod items;
@@ -187,6 +188,8 @@ pub struct Binder<'a> {
     target_reads: Vec<usize>,
     /// The tables in the statement whose policies apply, by the columns of their keys.
     secured_rows: BTreeMap<Col, policies::Secured>,
+    /// The tables that are read together with their children, by the column of the rows' keys.
+    families: BTreeMap<Col, inheritance::Family>,
     /// The tables whose policies enclose the text.
     in_policies_of: Vec<ObjectId>,
     /// Whether the statement uses a table with row-level security.
@@ -253,6 +256,7 @@ impl<'a> Binder<'a> {
             accesses: Vec::new(),
             target_reads: Vec::new(),
             secured_rows: BTreeMap::new(),
+            families: BTreeMap::new(),
             in_policies_of: Vec::new(),
             is_for_viewer: false,
             is_for_client: false,

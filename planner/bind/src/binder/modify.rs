@@ -19,6 +19,7 @@ use quorate_types::{PgType, RowType};
 use sqlparser::ast::{self, SetExpr, TableFactor};
 
 use super::expr::{is_default, name_parts, unnested};
+use super::inheritance::Family;
 use super::items::{Attribute, Item, Place, check_names};
 use super::parts::{Delete, Factor, TableItem, Update};
 use super::query::{Output, Tail};
@@ -27,7 +28,7 @@ use super::views::{Target, refuse_view};
 use super::{Binder, error};
 use crate::tree::{
     Action, Body, Bound, Col, Command, CompareOp, Effect, Expr, JoinKind, Kind, Modify, Op, Query,
-    Rel, Subquery, SubqueryKind,
+    Rel, RowShape, Subquery, SubqueryKind,
 };
 
 /// A command that writes, with the names of what it returns.
@@ -181,7 +182,9 @@ impl Binder<'_> {
         let (target, rows) = self.target(&name_parts(name), event)?;
         let alias = alias.map(|alias| folded(alias.name));
         let mut opened = match (rows, alias) {
-            (None, alias) => self.open_table(&target.def, alias.as_deref(), Rights::UPDATE)?,
+            (None, alias) => {
+                self.open_table((&target.def, is_only), alias.as_deref(), Rights::UPDATE)?
+            }
             (Some(rows), None) => rows,
             (Some(rows), name) => Opened { item: Item { name, schema: None, ..rows.item }, ..rows },
         };
@@ -200,12 +203,19 @@ impl Binder<'_> {
     ) -> SqlResult<Modify> {
         let table = &target.def;
         let bottom = target.bottom();
-        let leaves = if bottom.is_view() { Vec::new() } else { self.leaves(bottom) };
-        let shape = |leaf| match command {
-            Command::Delete => self.index_shape(leaf),
-            _ => self.row_shape(leaf),
+        let Family { members, carried } = self.families.remove(&old.1).unwrap_or_else(|| {
+            let leaves = if bottom.is_view() { Vec::new() } else { self.leaves(bottom) };
+            let members = leaves.into_iter().map(|leaf| (leaf, Vec::new())).collect();
+            Family { members, carried: Vec::new() }
+        });
+        let shape = |(leaf, carried)| {
+            let shape = match command {
+                Command::Delete => self.index_shape(&leaf)?,
+                _ => self.row_shape(&leaf)?,
+            };
+            Ok(RowShape { carried, ..shape })
         };
-        let leaves = leaves.iter().map(shape).collect::<SqlResult<_>>()?;
+        let leaves = members.into_iter().map(shape).collect::<SqlResult<_>>()?;
         Ok(Modify {
             command,
             table: Arc::clone(table),
@@ -213,6 +223,7 @@ impl Binder<'_> {
             source: Rel::default(),
             key: old.1,
             old: old.0,
+            carried,
             actions: Vec::new(),
             conflict: None,
             new: self.row_columns(table, "new"),
@@ -455,7 +466,8 @@ impl Binder<'_> {
             items.rotate_left(1);
         }
         for (name, item, row) in [("old", old, &modify.old), ("new", new, &modify.new)] {
-            let item = Item { presence: key.map(|place| row[place]), ..item };
+            let presence = key.filter(|_| modify.command != Command::Update);
+            let item = Item { presence: presence.map(|place| row[place]), ..item };
             if items.iter().all(|item| item.name.as_deref() != Some(name)) {
                 items.push(Item { name: Some(name.to_owned()), is_joined: true, ..item });
             }
@@ -489,7 +501,7 @@ impl Binder<'_> {
         mut self,
         Referring { table, key, types, action, is_update }: Referring<'_>,
     ) -> SqlResult<Bound> {
-        let target = self.open_table(table, None, Rights::REFERENCES)?;
+        let target = self.open_table((table, true), None, Rights::REFERENCES)?;
         let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
         let mut conditions = Vec::new();
         let mut values = Vec::new();

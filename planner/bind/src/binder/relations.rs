@@ -65,6 +65,21 @@ pub(super) struct Opened {
     pub key: Col,
 }
 
+/// A partition or a child in a query of its parent.
+pub(super) struct Branch {
+    rel: Rel,
+    /// A column for each of its own.
+    pub row: Vec<Col>,
+    /// The values of the parent's columns, and of the key, `tableoid` and the version.
+    pub values: Vec<Expr>,
+}
+
+/// The rows of all branches, in these columns.
+pub(super) fn appended(columns: Vec<Col>, branches: Vec<Branch>) -> Rel {
+    let (inputs, lists) = branches.into_iter().map(|branch| (branch.rel, branch.values)).unzip();
+    Rel { op: Op::SetOperation(SetOperator::Append, columns, lists), inputs }
+}
+
 impl<'a> Binder<'a> {
     /// Records that the current reader needs a privilege. An empty list of columns means any one.
     pub(super) fn require(
@@ -192,6 +207,7 @@ impl<'a> Binder<'a> {
         &mut self,
         written: &ast::ObjectName,
         alias: Option<&ast::Ident>,
+        is_only: bool,
     ) -> SqlResult<(Rel, Item)> {
         let name = name_parts(written);
         if let [name] = name.as_slice()
@@ -205,7 +221,7 @@ impl<'a> Binder<'a> {
             Relation::Table(def) => {
                 let alias = alias.map(folded);
                 let Opened { rel, item, .. } =
-                    self.open_table(def, alias.as_deref(), Rights::SELECT)?;
+                    self.open_table((def, is_only), alias.as_deref(), Rights::SELECT)?;
                 // The caller applies the alias to the item, which then remembers the hidden name.
                 let schema = def.name.schema();
                 let name = def.name.local();
@@ -243,10 +259,11 @@ impl<'a> Binder<'a> {
     }
 
     /// Opens a table for the current reader, who needs `rights` on it. This is the only way to a
-    /// table's rows. Reading a column needs `SELECT` on it in any case.
+    /// table's rows. Reading a column needs `SELECT` on it in any case. `is_only` leaves out the
+    /// table's children, but not its partitions.
     pub(super) fn open_table(
         &mut self,
-        def: &Arc<TableDef>,
+        (def, is_only): (&Arc<TableDef>, bool),
         alias: Option<&str>,
         rights: Rights,
     ) -> SqlResult<Opened> {
@@ -266,6 +283,10 @@ impl<'a> Binder<'a> {
         let version = self.new_column(versions::NAME, version::TYPE);
         let rel = match def.partitioning {
             Some(_) => self.partitions(&def, &columns, [key, oid, version])?,
+            None if !is_only && self.context.catalog.children(def.id).next().is_some() => {
+                let may_change = rights == Rights::UPDATE;
+                self.with_children(&def, (&columns, [key, oid, version]), may_change)?
+            }
             None => self.scan(&def, alias, &columns, [key, oid, version])?,
         };
         let mut rel = self.behind_barrier(rel, (&def, &columns), [key, oid])?;
@@ -391,33 +412,29 @@ impl<'a> Binder<'a> {
         columns: &[Col],
         extra: [Col; 3],
     ) -> SqlResult<Rel> {
-        let mut inputs = Vec::new();
-        let mut lists = Vec::new();
-        for leaf in self.leaves(def).iter().map(TableDef::readable) {
-            leaf.check_usable()?;
-            let leaf_columns = self.row_columns(&leaf, leaf.name.local());
-            let own_extra = [
-                self.new_column("key", ROW_KEY),
-                self.new_column("tableoid", PgType::Oid),
-                self.new_column(versions::NAME, version::TYPE),
-            ];
-            let value = |column: &ColumnDef| {
-                let place = leaf.columns.iter().position(|other| other.name == column.name);
-                place.map_or(Expr::null(column.ty), |place| self.column(leaf_columns[place]))
-            };
-            lists.push(
-                def.columns
-                    .iter()
-                    .map(value)
-                    .chain(own_extra.map(|col| self.column(col)))
-                    .collect(),
-            );
-            inputs.push(self.scan(&leaf, None, &leaf_columns, own_extra)?);
-        }
-        Ok(Rel {
-            op: Op::SetOperation(SetOperator::Append, [columns, &extra].concat(), lists),
-            inputs,
-        })
+        let leaves = self.leaves(def);
+        let branches = leaves.iter().map(|leaf| self.descendant(def, &TableDef::readable(leaf)));
+        Ok(appended([columns, &extra].concat(), branches.collect::<SqlResult<_>>()?))
+    }
+
+    pub(super) fn descendant(
+        &mut self,
+        parent: &TableDef,
+        def: &Arc<TableDef>,
+    ) -> SqlResult<Branch> {
+        def.check_usable()?;
+        let row = self.row_columns(def, def.name.local());
+        let extra = [
+            self.new_column("key", ROW_KEY),
+            self.new_column("tableoid", PgType::Oid),
+            self.new_column(versions::NAME, version::TYPE),
+        ];
+        let value = |column: &ColumnDef| {
+            def.place_like(column).map_or(Expr::null(column.ty), |place| self.column(row[place]))
+        };
+        let values = parent.columns.iter().map(value).chain(extra.map(|col| self.column(col)));
+        let values = values.collect();
+        Ok(Branch { rel: self.scan(def, None, &row, extra)?, row, values })
     }
 
     /// Runs `bind` for the text of a definition, which sees nothing of the statement.

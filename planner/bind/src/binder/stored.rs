@@ -214,6 +214,7 @@ impl Binder<'_> {
             parts,
             bound,
             triggers: Default::default(),
+            carried: Vec::new(),
         })
     }
 
@@ -231,6 +232,7 @@ impl Binder<'_> {
             parts,
             bound: None,
             triggers: Default::default(),
+            carried: Vec::new(),
         })
     }
 

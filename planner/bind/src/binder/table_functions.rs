@@ -345,7 +345,7 @@ impl Binder<'_> {
         if let (Some((_, table_name)), []) =
             (TABLES.iter().find(|(function, _)| *function == name), args)
         {
-            return self.relation(&table(table_name), None).map(Some);
+            return self.relation(&table(table_name), None, false).map(Some);
         }
         if name != "pg_partition_tree" || args.len() != 1 {
             return Ok(None);
@@ -353,7 +353,7 @@ impl Binder<'_> {
         let of = self.fixed_arguments(name, args)?.remove(0);
         let of =
             self.cast(of, PgType::Text).and_then(|expr| self.call(RELATION_OID, vec![expr]))?;
-        let (rel, mut item) = self.relation(&table("quorate_partitions"), None)?;
+        let (rel, mut item) = self.relation(&table("quorate_partitions"), None, false)?;
         let column = |name: &str| {
             item.columns
                 .iter()

@@ -47,7 +47,9 @@ impl Changes {
                 Effect::Nothing => {}
             }
         }
-        for column in columns.iter().filter(|_| events.contains(&TriggerEvent::Update)) {
+        let below = modify.leaves.iter().flat_map(|leaf| &leaf.def.columns);
+        for column in columns.iter().chain(below).filter(|_| events.contains(&TriggerEvent::Update))
+        {
             let follows = column
                 .generated
                 .iter()

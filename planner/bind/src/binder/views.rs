@@ -154,7 +154,9 @@ impl Binder<'_> {
                     None => {
                         let def =
                             binder.context.catalog.table_by_id(base.def.id).unwrap_or(&base.def);
-                        Ok((Target::table(def), binder.open_table(def, None, Rights::UPDATE)?))
+                        let is_only = base.is_only || event == TriggerEvent::Insert;
+                        let rows = binder.open_table((def, is_only), None, Rights::UPDATE)?;
+                        Ok((Target::table(def), rows))
                     }
                 }
             })?;

@@ -70,7 +70,7 @@ fn conflicts(table: &TableDef, index: &IndexDef) -> String {
     let rows = format!(
         "(SELECT ctid AS key{} FROM {} WHERE {}{})",
         list.collect::<String>(),
-        table.name.sql_with_schema(),
+        table.sql_without_children(),
         index.predicate.map_or_else(|| "true".to_owned(), sql),
         given.collect::<String>(),
     );
@@ -96,7 +96,7 @@ impl Binder<'_> {
         table: &Arc<TableDef>,
         (sought, most): (Violation<'_>, i32),
     ) -> SqlResult<Bound> {
-        let mut opened = self.open_table(table, None, Rights::REFERENCES)?;
+        let mut opened = self.open_table((table, true), None, Rights::REFERENCES)?;
         let readable = TableDef::readable(table);
         let shown = if most > 1 { sought.columns(table) } else { Vec::new() };
         let mut outputs = self.values_of(table, &opened, &shown)?;
@@ -163,7 +163,7 @@ impl Binder<'_> {
     ) -> SqlResult<Rel> {
         let parent = self.context.catalog.table_by_id(key.parent);
         let parent = parent.ok_or_else(|| SqlError::internal("a foreign key without a parent"))?;
-        let referenced = self.open_table(parent, None, Rights::REFERENCES)?;
+        let referenced = self.open_table((parent, true), None, Rights::REFERENCES)?;
         let pairs = std::iter::zip(
             self.values_of(table, &child, &key.columns)?,
             self.values_of(parent, &referenced, &key.parent_columns)?,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_catalog::policies::Viewer;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::views::Reads;
-use quorate_catalog::{IndexId, ObjectId, TableDef};
+use quorate_catalog::{ColumnId, IndexId, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;
 use quorate_types::collation::CollationId;
@@ -174,7 +174,7 @@ pub struct Modify {
     pub command: Command,
     /// The table that the statement names.
     pub table: Arc<TableDef>,
-    /// The tables that hold its rows: itself, or its partitions.
+    /// The tables that hold its rows: itself and then its descendants, or its partitions.
     pub leaves: Vec<RowShape>,
     /// The rows to act on.
     pub source: Rel,
@@ -182,6 +182,8 @@ pub struct Modify {
     pub key: Col,
     /// The columns of that row.
     pub old: Vec<Col>,
+    /// The values of that row in the columns that a child has added.
+    pub carried: Vec<Col>,
     /// The actions.
     pub actions: Vec<Action>,
     /// `ON CONFLICT`
@@ -299,6 +301,8 @@ pub struct RowShape {
     pub bound: Option<Expr>,
     /// The row triggers that the statement fires.
     pub triggers: super::Triggers,
+    /// For a child: the columns that it has added, each with its place in [`Modify::carried`].
+    pub carried: Vec<(ColumnId, usize)>,
 }
 
 /// A `CHECK` constraint.

@@ -15,14 +15,14 @@ use crate::schemas::SchemaDef;
 use crate::tables::TableDef;
 use crate::views::ViewDef;
 
-/// Returns these table names and those of their partitions at any depth.
-pub fn with_partitions(all: &[&TableDef], names: &[QualifiedName]) -> Vec<QualifiedName> {
+/// Returns these table names and those of their partitions and children at any depth.
+pub fn with_descendants(all: &[&TableDef], names: &[QualifiedName]) -> Vec<QualifiedName> {
     let mut names = names.to_vec();
     let mut next: Vec<_> = all.iter().filter(|table| names.contains(&table.name)).collect();
     while let Some(parent) = next.pop() {
         for table in all {
             let is_part = table.partition_of.as_ref().is_some_and(|of| of.parent == parent.id);
-            if is_part && !names.contains(&table.name) {
+            if (is_part || table.parents.contains(&parent.id)) && !names.contains(&table.name) {
                 names.push(table.name.clone());
                 next.push(table);
             }

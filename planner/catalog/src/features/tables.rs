@@ -27,11 +27,12 @@ impl Needs<'_> {
             next_index_id: _, comment, gc_window_s: _, replicas: _, constraints: _,
             storage_since: _, checks, foreign_keys, computed, materialized, before,
             not_null_then: _, valid_then: _, fills, held, partitioning, partition_of, resolved: _,
-            sharding, reference, rules, locale, recorded: _, damage: _, places, expiry,
+            sharding, reference, rules, locale, recorded: _, damage: _, places, expiry, parents,
         } = table;
         self.add_if(*places != Places::default(), Feature::Regions);
         self.add_if(locale.is_some(), Feature::Locales);
         self.add_if(expiry.is_some(), Feature::RowExpiry);
+        self.add_if(!parents.is_empty(), Feature::Inheritance);
         self.texts(expiry.iter().map(|expiry| &expiry.sql));
         self.add_if(storage_id.0 & SHORT_KEYS != 0, Feature::ShortKeys);
         let has_dropped_column = *next_column_id as usize > columns.len() + computed.len() + 1;
@@ -118,7 +119,11 @@ impl Needs<'_> {
     }
 
     pub(super) fn checks(&mut self, checks: &[CheckDef]) {
-        for CheckDef { name: _, sql, valid: _, comment: _ } in checks {
+        for check in checks {
+            #[rustfmt::skip]
+            let CheckDef {
+                name: _, sql, valid: _, comment: _, no_inherit: _, is_only_inherited: _,
+            } = check;
             self.add(Feature::Constraints);
             self.text(sql);
         }

@@ -163,7 +163,7 @@ impl Referrer for TableDef {
         #[rustfmt::skip]
         let Self {
             columns: all_columns, checks: conditions, rules, computed, indexes, foreign_keys,
-            partitioning, partition_of, materialized, expiry,
+            partitioning, partition_of, parents, materialized, expiry,
             // A table that is being altered is neither changed nor copied in this state.
             before: _, not_null_then: _, valid_then: _, fills: _, held: _,
             id: _, name: _, version: _, storage_id: _, storage_since: _, next_column_id: _,
@@ -191,6 +191,7 @@ impl Referrer for TableDef {
             }
         }
         partition_of.take_if(|of| !visit(Part::Parent, Target::Object(&mut of.parent)));
+        parents.retain_mut(|parent| visit(Part::Parent, Target::Object(parent)));
         if let Some(Materialized { sql, reads, uses, populated: _ }) = materialized {
             query(sql, reads, uses, visit);
         }

@@ -2,7 +2,7 @@
 //! that keep those away (rule W2). Both follow from the catalogs before and after the change, so
 //! they agree for every kind of statement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
@@ -86,6 +86,7 @@ fn stays_readable(old: &Arc<TableDef>, new: &Arc<TableDef>) -> bool {
     old.storage_id == new.storage_id
         && old.rules.row_security() == new.rules.row_security()
         && (old.partition_of.is_none() || old.partition_of == new.partition_of)
+        && old.parents.iter().all(|parent| new.parents.contains(parent))
         && old.indexes.iter().all(stays)
 }
 
@@ -135,6 +136,7 @@ pub fn destroys(old: &TableDef, new: Option<&Arc<TableDef>>) -> bool {
     new.is_none_or(|new| {
         new.storage_id != old.storage_id
             || old.partition_of.is_some() && new.partition_of != old.partition_of
+            || old.parents.iter().any(|parent| !new.parents.contains(parent))
             || old.columns.iter().any(|column| new.column(column.id).is_none())
     })
 }
@@ -289,6 +291,13 @@ impl LockSet {
             for table in old.ancestors(parent).chain([parent]) {
                 self.add(old, table.id, TableMode::ShareRowExclusive);
             }
+        }
+        // A change of a parent must know all of its children.
+        let inherits = |table: Option<&Arc<TableDef>>| {
+            BTreeSet::from_iter(table.into_iter().flat_map(|table| table.parents.clone()))
+        };
+        for parent in inherits(before).symmetric_difference(&inherits(after)) {
+            self.add(old, *parent, TableMode::ShareUpdateExclusive);
         }
         for parent in parents_only_of(after, before).chain(parents_only_of(before, after)) {
             self.add_table(old, parent, TableMode::ShareRowExclusive);

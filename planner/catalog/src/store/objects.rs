@@ -41,6 +41,8 @@ pub enum Link {
     RefersTo(ObjectId),
     /// A table is a partition of this one.
     PartitionOf(ObjectId),
+    /// A table inherits from this one.
+    Inherits(ObjectId),
     /// A sequence belongs to a column of this table.
     OwnedBy(ObjectId),
     /// A trigger of a table calls this routine.
@@ -75,16 +77,19 @@ pub enum Link {
 
 impl Link {
     /// The links by which definitions refer to an object that must exist.
-    pub(crate) fn all_to(id: ObjectId) -> [Self; 4] {
-        [Self::RefersTo(id), Self::PartitionOf(id), Self::OwnedBy(id), Self::Calls(id)]
+    pub(crate) fn all_to(id: ObjectId) -> [Self; 5] {
+        [Self::RefersTo, Self::PartitionOf, Self::Inherits, Self::OwnedBy, Self::Calls]
+            .map(|link| link(id))
     }
 
     /// The object of such a link.
     pub(crate) fn target(self) -> Option<ObjectId> {
         match self {
-            Self::RefersTo(id) | Self::PartitionOf(id) | Self::OwnedBy(id) | Self::Calls(id) => {
-                Some(id)
-            }
+            Self::RefersTo(id)
+            | Self::PartitionOf(id)
+            | Self::Inherits(id)
+            | Self::OwnedBy(id)
+            | Self::Calls(id) => Some(id),
             _ => None,
         }
     }
@@ -205,6 +210,7 @@ pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
         table.damage.as_ref().map(|_| Link::Damaged),
     ];
     let keys = table.foreign_keys.iter().map(|key| Link::RefersTo(key.parent));
+    let keys = keys.chain(table.parents.iter().copied().map(Link::Inherits));
     let calls = table.rules.triggers.iter().filter_map(|trigger| match trigger.function {
         TriggerFunction::Routine(id) => Some(Link::Calls(id)),
         TriggerFunction::BuiltIn(_) => None,

@@ -23,6 +23,12 @@ pub struct CheckDef {
     pub sql: String,
     /// Whether all rows satisfy the constraint, not only those written since it was added.
     pub valid: bool,
+    /// `NO INHERIT`
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_inherit: bool,
+    /// Whether only parents have declared it, so that it goes when they drop it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_only_inherited: bool,
     /// `COMMENT ON CONSTRAINT`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,

@@ -40,6 +40,7 @@ pub fn bare_table(id: ObjectId, name: &QualifiedName, defs: Vec<ColumnDef>) -> T
         held: false,
         partitioning: None,
         partition_of: None,
+        parents: Vec::new(),
         materialized: None,
         fills: Vec::new(),
         resolved: true,

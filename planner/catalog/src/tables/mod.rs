@@ -5,6 +5,7 @@ pub mod deferrals;
 pub mod empty;
 pub mod expiry;
 pub mod foreign_keys;
+mod inheritance;
 mod key_order;
 pub mod key_types;
 mod numbers;
@@ -173,6 +174,9 @@ pub struct TableDef {
     /// Set if the table is a partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_of: Option<PartitionOf>,
+    /// `INHERITS`: the tables whose queries also return this table's rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<ObjectId>,
     /// Whether its expressions have their stored form. Formats before 17 kept them as written.
     #[serde(default)]
     pub resolved: bool,

@@ -69,6 +69,9 @@ pub struct RecordedColumn {
     pub compression: Option<char>,
     /// `SET (…)`
     pub parameters: Parameters,
+    /// Whether only parents have declared the column, so that it goes when they drop it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_only_inherited: bool,
 }
 
 /// What is recorded of an index.

@@ -24,6 +24,8 @@ pub struct NewCheck {
     pub sql: String,
     /// The columns it names.
     pub columns: Vec<String>,
+    /// `NO INHERIT`
+    pub no_inherit: bool,
 }
 
 impl NewCheck {
@@ -45,7 +47,14 @@ impl NewCheck {
             Some(name) => short_name(name),
             None => constraint_name(of, column, "check", taken),
         };
-        Ok(CheckDef { name, sql: self.sql.clone(), valid: true, comment: None })
+        Ok(CheckDef {
+            name,
+            sql: self.sql.clone(),
+            valid: true,
+            no_inherit: self.no_inherit,
+            is_only_inherited: false,
+            comment: None,
+        })
     }
 }
 

@@ -48,7 +48,8 @@ impl Shown<'_> {
     /// A check of a table or a domain.
     pub fn check(&self, check: &CheckDef) -> String {
         let state = if check.valid { "" } else { " NOT VALID" };
-        format!("CHECK ({}){state}", self.expression(&check.sql))
+        let scope = if check.no_inherit { " NO INHERIT" } else { "" };
+        format!("CHECK ({}){scope}{state}", self.expression(&check.sql))
     }
 
     /// A foreign key.

@@ -4,13 +4,12 @@ use quorate_catalog::expressions::columns_in;
 use quorate_catalog::names::reader::Reader;
 use quorate_catalog::names::syntax::{folded, written_name};
 use quorate_catalog::tables::Action;
-use quorate_syntax::ddl_spelling::{INCLUDED, SET_ON_DELETE};
+use quorate_syntax::ddl_spelling::{INCLUDED, NO_INHERIT, SET_ON_DELETE};
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
-use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::ast::{self, Ident, IndexColumn};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::TokenWithSpan;
 
 use super::foreign_keys::NewForeignKey;
 use super::use_index::UseIndex;
@@ -29,15 +28,6 @@ pub(crate) fn read_deferral(r: &mut Reader<'_>) -> SqlResult<Option<bool>> {
         return Err(SqlError::syntax("constraint declared INITIALLY DEFERRED must be DEFERRABLE"));
     }
     Ok((may || r.take("deferrable") || deferred).then_some(deferred))
-}
-
-/// Whether a condition is followed by `NO INHERIT`, which the parser is not shown.
-pub(crate) fn has_no_inherit(tokens: &[TokenWithSpan]) -> bool {
-    tokens.windows(3).any(|three| {
-        (three[0].token == Token::RParen || is_word(three.first(), "valid"))
-            && is_word(three.get(1), "no")
-            && is_word(three.get(2), "inherit")
-    })
 }
 
 fn check_enforced(enforced: Option<bool>) -> SqlResult<()> {
@@ -62,7 +52,17 @@ pub(crate) fn new_check(
     let ast::CheckConstraint { name, expr, enforced } = check;
     check_enforced(*enforced)?;
     let name = label.or(name.as_ref()).map(folded);
-    Ok(NewCheck { name, sql: expr.to_sql(), columns: columns_in(expr) })
+    let (expr, no_inherit) = match &**expr {
+        ast::Expr::BinaryOp { left, right, op: _ }
+            if let (ast::Expr::Identifier(mark), ast::Expr::Nested(inner)) =
+                (&**left, &**right)
+                && mark.value == NO_INHERIT =>
+        {
+            (inner, true)
+        }
+        _ => (expr, false),
+    };
+    Ok(NewCheck { name, sql: expr.to_sql(), columns: columns_in(expr), no_inherit })
 }
 
 /// A foreign key; `column` is set if it is declared on a column.

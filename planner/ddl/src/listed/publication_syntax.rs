@@ -51,8 +51,8 @@ fn options(r: &mut Reader<'_>, change: &mut PublicationChange) -> SqlResult<()> 
 }
 
 fn table(r: &mut Reader<'_>) -> SqlResult<NamedTable> {
-    r.take("only");
-    let mut table = NamedTable { name: r.object()?, columns: None, filter: None };
+    let is_only = r.take("only");
+    let mut table = NamedTable { name: r.object()?, is_only, columns: None, filter: None };
     r.take_token(&Token::Mul);
     if r.take_token(&Token::LParen) {
         table.columns = Some(separated(r, Reader::name)?);

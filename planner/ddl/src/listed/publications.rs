@@ -1,5 +1,7 @@
 //! Creates and changes publications, and keeps them in step with their tables.
 
+use std::collections::BTreeSet;
+
 use quorate_catalog::expressions::{columns_of, with_columns_renamed};
 use quorate_catalog::extensions::Home;
 use quorate_catalog::listed::publications::{Member, Operation, Publication};
@@ -26,6 +28,7 @@ pub(super) enum Verb {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct NamedTable {
     pub name: QualifiedName,
+    pub is_only: bool,
     pub columns: Option<Vec<String>>,
     pub filter: Option<String>,
 }
@@ -155,6 +158,19 @@ impl PublicationChange {
             *schema = Some(current.ok_or_else(missing)?.clone());
         }
         Ok(())
+    }
+
+    /// Adds the present descendants of the tables that are named without `ONLY`.
+    pub(crate) fn add_children(&mut self, catalog: &CatalogSnapshot) {
+        let mut known = BTreeSet::from_iter(self.tables.iter().map(|table| table.name.clone()));
+        let mut added = Vec::new();
+        for named in self.tables.iter().filter(|table| !table.is_only) {
+            let table = catalog.table(&named.name).filter(|table| table.partitioning.is_none());
+            let all = table.into_iter().flat_map(|table| catalog.with_descendants(table));
+            let new = all.filter(|table| known.insert(table.name.clone()));
+            added.extend(new.map(|table| NamedTable { name: table.name.clone(), ..named.clone() }));
+        }
+        self.tables.extend(added);
     }
 
     /// Calls `bind` with each row filter and its table.

@@ -94,6 +94,11 @@ pub(crate) fn attach(
         let message = format!("\"{}\" is already a partition", table.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
+    if !table.parents.is_empty() || catalog.children(table.id).next().is_some() {
+        let role = if table.parents.is_empty() { "parent" } else { "child" };
+        let message = format!("cannot attach inheritance {role} as partition");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
     let other = catalog.expect_table(parent)?;
     let above = |table: &&Arc<TableDef>| catalog.table_by_id(table.partition_of.as_ref()?.parent);
     if std::iter::successors(Some(other), above).any(|known| known.id == table.id) {

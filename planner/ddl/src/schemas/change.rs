@@ -190,9 +190,9 @@ fn drop_contents(
 ) -> SqlResult<()> {
     let ids = BTreeSet::from_iter(schemas.iter().flat_map(|schema| catalog.ids_in(schema)));
     let ids = || ids.iter().copied();
-    // A partition goes with its table, whatever its own schema is.
+    // A partition or a child goes with its parent, whatever its own schema is.
     let inside = ids().filter_map(|id| catalog.table_by_id(id));
-    let dropped = inside.flat_map(|table| catalog.with_partitions(table));
+    let dropped = inside.flat_map(|table| catalog.with_descendants(table));
     let dropped = BTreeSet::from_iter(dropped.map(|table| table.id));
     let is_dropped = |table: &&Arc<TableDef>| dropped.contains(&table.id);
     let tables = Vec::from_iter(dropped.iter().filter_map(|id| catalog.table_by_id(*id)));

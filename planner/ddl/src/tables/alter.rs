@@ -32,7 +32,7 @@ use crate::indexes::change::add_constraint;
 use crate::messages::{expect_column, short_name, under_way};
 use crate::triggers::change::{drop_triggers_of, rename_in_triggers, trigger_reads};
 use crate::types::reshaping;
-use crate::{partitions, schemas, sequences};
+use crate::{inheritance, partitions, schemas, sequences};
 
 /// `ALTER TABLE`
 pub(super) fn alter(
@@ -296,6 +296,13 @@ impl Alteration {
                 partitions::change::attach(catalog, table, parent, bound)
             }
             Self::Detach(parent) => partitions::change::detach(catalog, table, parent),
+            Self::Inherit(parent) => inheritance::change::inherit(catalog, table, parent),
+            Self::NoInherit(parent) => inheritance::change::disinherit(catalog, table, parent),
+            Self::SetInherited(what, is_inherited) => {
+                what.set_inherited(table, *is_inherited);
+                Ok(())
+            }
+            Self::Descendants(known) => inheritance::change::check_known(catalog, table, known),
             Self::LookAtBound => {
                 partitions::change::change_bound(table, false);
                 Ok(())

@@ -19,8 +19,7 @@ use super::syntax::{Keys, default_of, new_column};
 use super::{Alteration, NewSequence, options};
 use crate::constraints::exclusion_syntax;
 use crate::constraints::syntax::{
-    Parse, foreign_key, has_no_inherit, new_check, primary_key, read_deferral, unique_key,
-    use_index,
+    Parse, foreign_key, new_check, primary_key, read_deferral, unique_key, use_index,
 };
 use crate::partitions::syntax::of_partition;
 use crate::policies::PolicyOp;
@@ -243,9 +242,6 @@ fn parsed(
             if let [Alteration::SetType(_, ty, _)] = &mut alterations[..] {
                 ty.collate(collation);
             }
-            let checks = alterations.iter().any(|one| matches!(one, Alteration::AddCheck(..)));
-            alterations
-                .extend((checks && has_no_inherit(&action)).then_some(Alteration::NoInherit));
             Ok(alterations)
         }
         _ => Err(r.error()),
@@ -295,8 +291,12 @@ fn action(
         then(DdlOp::Trigger(TriggerOp { table: name.to_owned(), if_exists, action }))
     } else if let Some(action) = policies::syntax::enabling(r) {
         then(DdlOp::Policy(PolicyOp { table: name.to_owned(), if_exists, action }))
-    } else if r.take("inherit") || r.take_all(&["no", "inherit"]) || r.take("of") {
-        return Err(SqlError::unsupported("inheritance"));
+    } else if r.take("inherit") {
+        Alteration::Inherit(r.object()?)
+    } else if r.take_all(&["no", "inherit"]) {
+        Alteration::NoInherit(r.object()?)
+    } else if r.take("of") {
+        return Err(SqlError::unsupported("a typed table").with_hint("List the columns instead."));
     } else {
         return Ok(None);
     }))

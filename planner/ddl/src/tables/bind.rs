@@ -256,7 +256,7 @@ fn written_table(change: &CatalogChange, id: ObjectId) -> SqlResult<Option<Table
 }
 
 /// The table that a `CREATE TABLE` or `ALTER TABLE` would give.
-pub(super) fn resulting_table(
+pub(crate) fn resulting_table(
     op: &DdlOp,
     catalog: &CatalogSnapshot,
 ) -> SqlResult<Option<TableDef>> {
@@ -401,7 +401,7 @@ pub(crate) fn settle_column(
 }
 
 /// Plans the conditions that the tables of a change would have.
-fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
+pub(crate) fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     let Some(change) = trial(|ids| op.apply(build.catalog, build.system, ids, Timestamp::ZERO))
     else {
         return Ok(());
@@ -530,7 +530,7 @@ fn new_columns(op: &DdlOp) -> impl Iterator<Item = (&NewColumn, &Option<Vec<u8>>
 pub fn with_values(mut op: DdlOp, values: Vec<(PgType, Datum<'static>)>) -> SqlResult<DdlOp> {
     let mut values = values.into_iter();
     let DdlOp::Table(TableOp::Alter { alterations, .. }) = &mut op else { return Ok(op) };
-    for alteration in alterations {
+    for alteration in alterations.iter_mut() {
         let Alteration::AddColumn { column, value, computed: false, .. } = alteration else {
             continue;
         };
@@ -545,6 +545,7 @@ pub fn with_values(mut op: DdlOp, values: Vec<(PgType, Datum<'static>)>) -> SqlR
             *value = Some(bytes);
         }
     }
+    crate::inheritance::descent::share_values(alterations);
     Ok(op)
 }
 

@@ -22,9 +22,9 @@ use crate::constraints::{NewKey, foreign_keys};
 use crate::indexes::change::add_constraint;
 use crate::messages::{exists, missing, short_name, shortened};
 use crate::partitions::change::make_partition;
-use crate::sequences;
 use crate::sequences::SequenceOptions;
 use crate::subjects::{Subject, Subjects};
+use crate::{inheritance, sequences};
 
 impl TableOp {
     pub(crate) fn apply(
@@ -38,7 +38,15 @@ impl TableOp {
         match self {
             Self::Create { .. } => create_table(catalog, self, ids, now, change),
             Self::Drop { names, if_exists, cascade } => {
-                foreign_keys::before_drop(catalog, names, *cascade, change)?;
+                let children = inheritance::change::dropped_with(catalog, names, *cascade, change)?;
+                let all = names.iter().chain(children.iter().map(|child| &child.name));
+                foreign_keys::before_drop(
+                    catalog,
+                    &Vec::from_iter(all.cloned()),
+                    *cascade,
+                    change,
+                )?;
+                children.iter().for_each(|child| remove(catalog, child, change));
                 names.iter().try_for_each(|name| {
                     drop_table(catalog, subjects.get(name), *if_exists, change)
                 })
@@ -127,6 +135,7 @@ pub(crate) fn create_table(
         likes,
         partitioning,
         partition_of,
+        parents,
     } = op
     else {
         return Err(SqlError::internal("no CREATE TABLE"));
@@ -144,7 +153,9 @@ pub(crate) fn create_table(
         let declared = (columns.as_slice(), primary_key.as_ref(), uniques.as_slice());
         let (columns, primary_key, uniques) = like::parts(catalog, &name, likes, declared)?;
         let keys = (primary_key.as_ref(), uniques.as_slice());
-        let mut table = new_table(catalog, &name, &columns, keys, ObjectId(ids()))?;
+        let parents = inheritance::create::Parents::named(catalog, parents, &name)?;
+        let merged = parents.columns_with(&columns, change);
+        let mut table = new_table(catalog, &name, &merged, keys, ObjectId(ids()))?;
         for like in likes {
             like.complete(catalog, &mut table)?;
         }
@@ -157,6 +168,7 @@ pub(crate) fn create_table(
         for check in checks {
             alter::add_check(&mut table, check, true)?;
         }
+        parents.complete(&mut table, &columns)?;
         for key in foreign_keys {
             table.foreign_keys.push(key.resolve(catalog, &table)?);
         }
@@ -166,6 +178,10 @@ pub(crate) fn create_table(
         }
         if let Some(by) = partitioning {
             by.check(&table)?;
+            if !table.parents.is_empty() {
+                let message = "cannot create partitioned table as inheritance child";
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
             table.partitioning = Some((**by).clone());
         }
         options.apply(&mut table)?;

@@ -158,6 +158,7 @@ impl Like {
             let checks = source.checks.iter().cloned();
             table.checks.extend(checks.map(|mut check| {
                 check.comment = check.comment.filter(|_| including.comments);
+                check.is_only_inherited = false;
                 check
             }));
         }

@@ -24,7 +24,7 @@ pub(crate) mod syntax;
 pub mod work;
 
 use quorate_catalog::partitions::Partitioning;
-use quorate_catalog::{ColumnId, DefaultExpr, NewType};
+use quorate_catalog::{ColumnId, DefaultExpr, NewType, ObjectId};
 use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
 
@@ -71,6 +71,15 @@ pub struct NewSequence {
     pub identity: Option<bool>,
     /// The sequence's options.
     pub options: SequenceOptions,
+}
+
+/// What a table can have from its parents, by its name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Inheritable {
+    /// A column.
+    Column(String),
+    /// A `CHECK` constraint.
+    Check(String),
 }
 
 /// One part of an `ALTER TABLE`.
@@ -120,7 +129,7 @@ pub enum Alteration {
     Validate(String),
     /// `INVALIDATE CONSTRAINT`: the constraint becomes `NOT VALID`.
     Invalidate(String),
-    /// `ALTER TABLE ONLY`: its partitions stay as they are.
+    /// `ALTER TABLE ONLY`: its partitions and children stay as they are.
     Only,
     /// `ATTACH PARTITION`, applied to the partition: the parent table and the bound.
     Attach(QualifiedName, NewBound),
@@ -128,8 +137,14 @@ pub enum Alteration {
     Detach(QualifiedName),
     /// `ALTER INDEX … ATTACH PARTITION`: the index of the partition.
     AttachIndex(QualifiedName),
-    /// A `CHECK` of the statement is `NO INHERIT`, which only a partitioned table minds.
-    NoInherit,
+    /// `INHERIT`
+    Inherit(QualifiedName),
+    /// `NO INHERIT`
+    NoInherit(QualifiedName),
+    /// Says of a column or a check whether only the table's parents have declared it.
+    SetInherited(Inheritable, bool),
+    /// The descendants for which the statement has alterations. It fails if there are others.
+    Descendants(Vec<ObjectId>),
     /// Validates the partition's rows against its bound, which has changed.
     LookAtBound,
     /// Checks the rows against a foreign key again, because its parent has lost a partition.
@@ -207,6 +222,8 @@ pub enum TableOp {
         partitioning: Option<Box<Partitioning>>,
         /// `PARTITION OF`: the parent table and the bound.
         partition_of: Option<Box<(QualifiedName, NewBound)>>,
+        /// `INHERITS`
+        parents: Vec<QualifiedName>,
     },
     /// `DROP TABLE`
     Drop {

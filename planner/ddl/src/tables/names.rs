@@ -20,7 +20,9 @@ impl Alteration {
             Self::SetDefault(_, default) => default.iter_mut().map(Name::Default).collect(),
             Self::SetType(_, ty, _) => vec![Name::Type(ty)],
             Self::AddForeignKey(key, _) => vec![Name::required(&mut key.parent)],
-            Self::AttachIndex(name) => vec![Name::required(name)],
+            Self::AttachIndex(name) | Self::Inherit(name) | Self::NoInherit(name) => {
+                vec![Name::required(name)]
+            }
             Self::Attach(name, _) | Self::Detach(name) => vec![Name::Existing { name, if_exists }],
             Self::AddIdentity(_, sequence) | Self::SetIdentity(_, sequence) => {
                 sequence.options.names()
@@ -34,12 +36,13 @@ impl Alteration {
 impl TableOp {
     pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
         match self {
-            Self::Create { name, columns, foreign_keys, likes, partition_of, .. } => {
+            Self::Create { name, columns, foreign_keys, likes, partition_of, parents, .. } => {
                 let mut names = vec![Name::New(name)];
                 names.extend(columns.iter_mut().flat_map(NewColumn::names));
                 names.extend(foreign_keys.iter_mut().map(|key| Name::required(&mut key.parent)));
                 names.extend(likes.iter_mut().map(|like| Name::required(&mut like.source)));
                 names.extend(partition_of.iter_mut().map(|of| Name::required(&mut of.0)));
+                names.extend(parents.iter_mut().map(Name::required));
                 names
             }
             Self::Drop { names, if_exists, .. } => Name::each(names, *if_exists),

@@ -48,6 +48,8 @@ impl DdlOp {
                     }
                     (_, Some(table)) => {
                         inherited::check_alteration(catalog, table, alteration)?;
+                        let is_only = alterations.contains(&Alteration::Only);
+                        crate::inheritance::refusals::check(catalog, table, alteration, is_only)?;
                         check_alteration(table, alteration, alterations)
                     }
                     _ => Ok(()),
@@ -86,7 +88,9 @@ fn check_alteration(table: &TableDef, one: &Alteration, all: &[Alteration]) -> S
         })
     };
     Err(match one {
-        Alteration::NoInherit if is_partitioned => no_inherit(&table.name),
+        Alteration::AddCheck(check, _) if is_partitioned && check.no_inherit => {
+            no_inherit(&table.name)
+        }
         Alteration::AddForeignKey(key, _) if is_partitioned && all.contains(&Alteration::Only) => {
             let message = format!(
                 "cannot use ONLY for foreign key on partitioned table \"{of}\" referencing \

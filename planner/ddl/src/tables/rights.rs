@@ -22,7 +22,14 @@ impl Needs<'_> {
     pub(crate) fn table(&mut self, op: &TableOp) {
         match op {
             TableOp::Create {
-                name, columns, foreign_keys, likes, partition_of, options, ..
+                name,
+                columns,
+                foreign_keys,
+                likes,
+                partition_of,
+                parents,
+                options,
+                ..
             } => {
                 self.creates(name);
                 self.joins(&options.sharding);
@@ -30,6 +37,7 @@ impl Needs<'_> {
                 foreign_keys.iter().for_each(|key| self.refers(key));
                 likes.iter().for_each(|like| self.copies(&like.source));
                 partition_of.iter().for_each(|of| self.owns(Sort::Table, &of.0));
+                parents.iter().for_each(|parent| self.owns(Sort::Table, parent));
             }
             TableOp::Drop { names, .. } => self.drops(Sort::Table, names),
             TableOp::Truncate { names, cascade, .. } => {
@@ -136,22 +144,21 @@ impl Needs<'_> {
         self.as_in_query(Need::of(parent.id, Rights::REFERENCES, Some(columns)));
     }
 
-    /// The privilege on a table covers the partitions that are truncated with it.
+    /// The privilege on a table covers the partitions and children that are truncated with it.
     fn truncates(&mut self, name: &QualifiedName, all: &[QualifiedName]) {
         let catalog = self.catalog;
-        let parent = catalog
-            .table(name)
-            .and_then(|table| catalog.table_by_id(table.partition_of.as_ref()?.parent));
-        if !parent.is_some_and(|parent| all.contains(&parent.name)) {
+        let mut parents = (catalog.table(name).into_iter())
+            .flat_map(|table| catalog.ancestors(table).take(1).chain(catalog.parents(table)));
+        if !parents.any(|parent| all.contains(&parent.name)) {
             self.may(name, Rights::TRUNCATE);
         }
     }
 
     fn alters(&mut self, table: &QualifiedName, alteration: &Alteration, is_only: bool) {
         match alteration {
-            Alteration::Attach(parent, _) | Alteration::Detach(parent) => {
-                self.owns(Sort::Table, parent)
-            }
+            Alteration::Attach(parent, _)
+            | Alteration::Detach(parent)
+            | Alteration::Inherit(parent) => self.owns(Sort::Table, parent),
             Alteration::AddForeignKey(key, _) => self.refers(key),
             Alteration::AddColumn { column, .. } => {
                 self.adds(column);
@@ -168,6 +175,9 @@ impl Needs<'_> {
             Alteration::SetSchema(schema) => self.creates(&table.with_schema(schema)),
             Alteration::Rename(_) => self.creates(table),
             Alteration::SetSharding(options) => self.joins(options),
+            Alteration::Then(op) if let DdlOp::Table(TableOp::Alter { table, .. }) = &**op => {
+                self.owns(Sort::Table, table)
+            }
             Alteration::Then(op)
                 if let DdlOp::Table(TableOp::SetOptions { options, .. }) = &**op =>
             {

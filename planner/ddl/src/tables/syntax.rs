@@ -54,12 +54,12 @@ fn check_form(create: &ast::CreateTable) -> SqlResult<()> {
     let ast::CreateTable {
         // Read by the caller.
         name: _, temporary: _, if_not_exists: _, on_commit: _, columns: _, constraints: _,
-        partition_by: _, partition_of: _, for_values: _, table_options: _,
+        partition_by: _, partition_of: _, for_values: _, table_options: _, inherits: _,
         // How other databases store a table.
         global: _, transient: _, without_rowid: _, strict: _, order_by: _, cluster_by: _,
         clustered_by: _, diststyle: _, distkey: _, sortkey: _, backup: _, hive_formats: _,
         // Refused.
-        query, like, inherits, clone, external, or_replace, dynamic: false, volatile: false,
+        query, like, clone, external, or_replace, dynamic: false, volatile: false,
         iceberg: false, snapshot: false, hive_distribution: ast::HiveDistributionStyle::NONE,
         file_format: None, location: None, version: None, comment: None, on_cluster: None,
         primary_key: None, copy_grants: false, enable_schema_evolution: None, change_tracking: None,
@@ -75,7 +75,6 @@ fn check_form(create: &ast::CreateTable) -> SqlResult<()> {
     refuse_present(&[
         (query.is_some(), "CREATE TABLE AS"),
         (like.is_some(), "this form of LIKE"),
-        (inherits.is_some(), "INHERITS"),
         (clone.is_some(), "CLONE"),
         (*external, "CREATE EXTERNAL TABLE"),
         (*or_replace, "CREATE OR REPLACE TABLE"),
@@ -141,6 +140,7 @@ pub(crate) fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
         likes,
         partitioning,
         partition_of,
+        parents: create.inherits.iter().flatten().map(written_name).collect::<SqlResult<_>>()?,
         options: TableOptions { on_commit, ..table_options(&create.table_options)? },
     }))
 }

@@ -95,6 +95,9 @@ impl NewTrigger {
             _ if def.is_for_each_row && is_in_tree => {
                 refused("ROW triggers with transition tables are not supported on partitions")
             }
+            _ if def.is_for_each_row && !table.parents.is_empty() => refused(
+                "ROW triggers with transition tables are not supported on inheritance children",
+            ),
             _ if def.timing != Timing::After => {
                 error(invalid, "transition table name can only be specified for an AFTER trigger")
             }

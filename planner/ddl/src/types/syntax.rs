@@ -216,6 +216,7 @@ fn of_domain(r: &mut Reader<'_>) -> SqlResult<TypeAlteration> {
             name,
             sql: expression(inside, r.text)?,
             columns: vec![],
+            no_inherit: false,
         })
     } else if r.take("validate") {
         return Err(SqlError::unsupported("VALIDATE in a domain"));

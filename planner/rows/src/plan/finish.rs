@@ -90,7 +90,7 @@ impl Planner<'_> {
             if modify.instead.is_none() {
                 source = source.then(Op::Lock(vec![write_lock(&modify)]));
             }
-            columns.extend(modify.old.iter().chain([&modify.key]));
+            columns.extend(modify.old.iter().chain(&modify.carried).chain([&modify.key]));
         }
         let source = self.finished(source, &Want::default(), modify.exprs_mut(), columns);
         let target = |leaf: &quorate_bind::tree::RowShape| {

@@ -25,7 +25,7 @@ impl<'b> Root<'b> {
     }
 
     fn of_modify(modify: &'b mut Modify, source: &'b mut Rel) -> Self {
-        let columns = [&modify.old[..], &[modify.key]].concat();
+        let columns = [&modify.old[..], &modify.carried, &[modify.key]].concat();
         Self { rel: source, exprs: modify.exprs_mut(), columns }
     }
 }

@@ -94,8 +94,8 @@ impl Planned {
         let table = &*change.modify.table;
         let mut scans = Vec::new();
         let is_alone = self.ctes.is_empty() && self.writes.is_empty() && self.subplans.is_empty();
-        if !is_alone || modify.conflict.is_some() || table.partitioning.is_some() || table.is_view()
-        {
+        let is_plain = matches!(&modify.leaves[..], [leaf] if leaf.def.id == table.id);
+        if !is_alone || modify.conflict.is_some() || !is_plain {
             return None;
         }
         find_scans(&change.source, &mut scans)?;

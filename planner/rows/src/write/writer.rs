@@ -70,7 +70,8 @@ pub(super) struct Leaf {
     pub shape: Shape,
     triggers: RowTriggers,
     usage: Arc<TableUsage>,
-    /// For each of its columns, the place in the statement's table; `None` if it is that table.
+    /// For each of its columns, the place in the statement's table or after that, among the carried
+    /// columns; `None` if the statement has no other table.
     places: Option<Vec<Option<usize>>>,
     /// Where the statement reads `tableoid` of a written row.
     oid: Slot,
@@ -171,7 +172,9 @@ impl Leaf {
         frame[self.oid] = Datum::Int(self.target.def.id.oid().into());
         for (at, value) in row.iter().enumerate().take(self.target.def.columns.len()) {
             let place = self.places.as_ref().map_or(Some(at), |places| places[at]);
-            place.into_iter().for_each(|place| frame[slots[place]].assign(value));
+            if let Some(slot) = place.and_then(|place| slots.get(place)) {
+                frame[*slot].assign(value);
+            }
         }
     }
 
@@ -217,7 +220,8 @@ impl Writer {
         let mut leaves = Vec::new();
         for (number, (shape, target)) in modify.leaves.iter().zip(targets).enumerate() {
             let place = |column: &quorate_catalog::ColumnDef| {
-                table.columns.iter().position(|other| other.name == column.name)
+                let carried = shape.carried.iter().find(|(id, _)| *id == column.id);
+                table.place_like(column).or(carried.map(|(_, place)| table.columns.len() + place))
             };
             leaves.push(Leaf {
                 target: Arc::clone(target),
@@ -226,7 +230,7 @@ impl Writer {
                 decoding: None,
                 oid: modify.leaf.into(),
                 usage: builder.planned.usage.of(shape.def.id),
-                places: (shape.def.id != table.id)
+                places: (shape.def.id != table.id || modify.leaves.len() > 1)
                     .then(|| shape.def.columns.iter().map(place).collect()),
                 arbiters: modify
                     .conflict
@@ -237,6 +241,7 @@ impl Writer {
         }
         let untouched = untouched(modify, source)?;
         let mut old = slots(&modify.old);
+        old.extend(slots(&modify.carried));
         if let Some((_, untouched)) = &untouched {
             let null = builder.frame.add(Some(Datum::Null));
             let slots = old.iter_mut().zip(&untouched.by_place);
@@ -472,7 +477,9 @@ impl Writer {
         frame: &mut Frame,
     ) -> SqlResult<Completed> {
         let count = self.leaves.len();
-        let first = was.map_or(self.last_leaf, |(leaf, ..)| leaf);
+        // Without partitions, a new row goes into the table itself, which is the first leaf.
+        let likely = if self.table.partitioning.is_some() { self.last_leaf } else { 0 };
+        let first = was.map_or(likely, |(leaf, ..)| leaf);
         let mut row = Some(row);
         for number in (0..count).map(|step| (first + step) % count) {
             let leaf = &mut self.leaves[number];
@@ -669,7 +676,7 @@ impl Writer {
             let Some(places) = &self.leaves[leaf].places else {
                 return Some(visible(&self.table, row));
             };
-            let mut whole = vec![Datum::Null; self.table.columns.len()];
+            let mut whole = vec![Datum::Null; self.old.len()];
             for (place, value) in places.iter().zip(row) {
                 place.iter().for_each(|place| whole[*place] = value.clone());
             }

@@ -28,6 +28,7 @@ fn table() -> std::sync::Arc<TableDef> {
         likes: vec![],
         partitioning: None,
         partition_of: None,
+        parents: vec![],
         columns: vec![
             column("a", PgType::Int4, false),
             column("b", PgType::Numeric(None), false),
