@@ -325,3 +325,9 @@ SELECT cron.schedule_in_database('yearly', '@yearly', 'SELECT 1', 'quorate', 'qu
 
 -- format 43: Inheritance
 CREATE TABLE heir () INHERITS (loaded)
+
+-- format 43: UserRanges
+CREATE TYPE floatrange AS RANGE (SUBTYPE = float8)
+
+-- format 43: UserOperators
+CREATE OPERATOR === (LEFTARG = int, RIGHTARG = int, FUNCTION = int4eq)

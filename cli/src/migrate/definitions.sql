@@ -70,6 +70,21 @@ FROM pg_type AS t JOIN pg_namespace AS n ON n.oid = t.typnamespace
 WHERE t.typtype IN ('e', 'd') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
     AND t.oid NOT IN (SELECT objid FROM pg_depend WHERE deptype = 'e' AND classid = 'pg_type'::regclass);
 
+SELECT 'TYPE ' || n.nspname || '.' || t.typname, 'RANGE ' || format_type(r.rngsubtype, NULL)
+FROM pg_range AS r JOIN pg_type AS t ON t.oid = r.rngtypid JOIN pg_namespace AS n ON n.oid = t.typnamespace
+WHERE n.nspname !~ '^pg_';
+
+SELECT 'OPERATOR ' || n.nspname || '.' || o.oprname || ' (' || format_type(o.oprleft, NULL) || ', ' || format_type(o.oprright, NULL) || ')',
+    o.oprcode::oid::regprocedure::text
+FROM pg_operator AS o JOIN pg_namespace AS n ON n.oid = o.oprnamespace
+WHERE n.nspname !~ '^pg_' AND o.oprcode::oid <> 0
+    AND o.oid NOT IN (SELECT objid FROM pg_depend WHERE deptype = 'e' AND classid = 'pg_operator'::regclass);
+
+SELECT 'CAST (' || format_type(castsource, NULL) || ' AS ' || format_type(casttarget, NULL) || ')',
+    concat_ws(' ', castcontext, castmethod, castfunc::regprocedure)
+FROM pg_cast
+WHERE oid >= 16384 AND oid NOT IN (SELECT objid FROM pg_depend WHERE deptype IN ('e', 'i') AND classid = 'pg_cast'::regclass);
+
 SELECT 'SCHEMA ' || n.nspname, {RIGHTS(n.nspacl, n.nspowner)}
 FROM pg_namespace AS n WHERE n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', 'quorate_migrate');
 

@@ -12,6 +12,6 @@ pub mod tree;
 
 pub use binder::{
     Binder, BoundValue, Context, Declared, Definition, Precedence, Purpose, Referring,
-    SystemTables, Variables, ViewBase, Violation, has_function, is_collatable,
+    SystemTables, Variables, ViewBase, Violation, has_function, has_operator, is_collatable,
 };
 pub use internal::checked_tokens;

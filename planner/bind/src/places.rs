@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_syntax::deparse::unnested;
 use quorate_syntax::walk;
 use sqlparser::ast::{self, TableFactor};
 
@@ -29,6 +30,27 @@ pub(crate) fn at_expr(expr: &ast::Expr) -> At {
         _ => ControlFlow::Continue(()),
     });
     first.break_value().unwrap_or(At(0))
+}
+
+/// The places of an operator's operands, which no other operation has.
+pub(crate) fn at_operands(expr: &ast::Expr) -> Option<[At; 2]> {
+    use ast::Expr::{AllOp, AnyOp, BinaryOp, UnaryOp};
+    match expr {
+        BinaryOp { left, right, .. } | AnyOp { left, right, .. } | AllOp { left, right, .. } => {
+            Some([at_expr(left), at_expr(right)])
+        }
+        // The number of operators before the first value tells nested ones apart.
+        UnaryOp { expr: operand, .. } => {
+            let mut depth = 0;
+            let mut inner = unnested(operand);
+            while let UnaryOp { expr, .. } = inner {
+                inner = unnested(expr);
+                depth += 1;
+            }
+            Some([At(u64::MAX - depth), at_expr(operand)])
+        }
+        _ => None,
+    }
 }
 
 pub(crate) fn alias_of(factor: &TableFactor) -> Option<&ast::TableAlias> {

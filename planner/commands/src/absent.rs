@@ -1,4 +1,4 @@
-//! Kinds of objects that Quorate lacks: operators, rules, casts and so on. Creating one is
+//! Kinds of objects that Quorate lacks: rules, servers and so on. Creating one is
 //! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
 use quorate_catalog::names::reader::{ReadObjects, Reader};
@@ -12,12 +12,12 @@ use crate::kind::StatementKind;
 
 /// The name of each kind, and the SQLSTATE for a missing object of that kind.
 const KINDS: &[(&str, SqlState)] = &[
-    ("operator", SqlState::UNDEFINED_FUNCTION),
+    ("operator class", SqlState::UNDEFINED_OBJECT),
+    ("operator family", SqlState::UNDEFINED_OBJECT),
     ("rule", SqlState::UNDEFINED_OBJECT),
     ("user mapping", SqlState::UNDEFINED_OBJECT),
     ("database", SqlState::INVALID_CATALOG_NAME),
     ("collation", SqlState::UNDEFINED_OBJECT),
-    ("cast", SqlState::UNDEFINED_OBJECT),
     ("conversion", SqlState::UNDEFINED_OBJECT),
     ("language", SqlState::UNDEFINED_OBJECT),
     ("server", SqlState::UNDEFINED_OBJECT),

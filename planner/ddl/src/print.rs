@@ -108,6 +108,13 @@ impl<'a> Shown<'a> {
         };
         let is_built_in = |local: &str| kind == Kind::Type && PgType::by_name(local).is_some();
         let first = |local: &str| self.path.iter().find(|schema| exists(schema, local));
+        if kind == Kind::Operator {
+            let found =
+                self.catalog.visible_operators(&QualifiedName::unqualified(&parts[2]), self.path);
+            let is_visible =
+                !found.is_empty() && found.iter().all(|(def, _)| def.name.schema() == parts[1]);
+            return drop(parts.drain(..=usize::from(is_visible)));
+        }
         if kind == Kind::Function && self.catalog.stored_routine(parts).is_some() {
             let has_name = |schema: &&String| {
                 self.catalog.routines_named(&QualifiedName::new(schema, &parts[2])).next().is_some()

@@ -1,19 +1,28 @@
 //! Functions and operators of ranges and multiranges.
 
-use quorate_types::array::{PgArray, element_of};
+use quorate_types::array::{PgArray, array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::simple::range::{Cut, RangeSet, Subtype, inclusive};
-use quorate_types::{PgType, Simple};
+use quorate_types::{PgType, Simple, UserRange};
 
-use crate::call::Call;
+use crate::call::{Arg, Call, Resolved};
 use crate::names::ROWS_OF;
-use crate::registry::Registry;
+use crate::registry::{Overload, REGISTRY, Registry};
+use crate::resolve::common::{Choice, choose};
+use crate::resolve::target_type;
 
 /// Ranges that the constructor of a multirange takes.
 const RANGES_MAX: usize = 16;
 
+/// The constructor of a user's ranges and multiranges. Its first argument is the type's tag.
+pub const CONSTRUCTOR: &str = "pg_user_range";
+
+/// The built-in ranges whose functions also serve those of users.
+const MODEL: Subtype = Subtype::Numeric;
+
 pub(crate) fn define(all: &mut Registry) {
+    all.rule(format!("{CONSTRUCTOR} nonstrict"), types_of_constructor, construct_for_user);
     for of in Subtype::ALL {
         let [range, multi] = [Simple::Range(of), Simple::Multirange(of)].map(|ty| ty.record().name);
         let bound = of.ty().typname();
@@ -50,6 +59,74 @@ pub fn subtype_of(ty: PgType) -> Option<Subtype> {
     match ty {
         PgType::Simple(Simple::Range(of) | Simple::Multirange(of)) => Some(of),
         _ => None,
+    }
+}
+
+/// A type of the model's signatures, for another subtype.
+fn instance(ty: PgType, of: Subtype) -> PgType {
+    match (ty, element_of(ty)) {
+        (_, Some(element)) => array_of(instance(element, of)).unwrap_or(ty),
+        (PgType::Simple(Simple::Range(_)), _) => PgType::Simple(Simple::Range(of)),
+        (PgType::Simple(Simple::Multirange(_)), _) => PgType::Simple(Simple::Multirange(of)),
+        (PgType::Numeric(_), _) => of.ty(),
+        _ => ty,
+    }
+}
+
+fn has_model(overload: &Overload) -> bool {
+    overload.args.iter().any(|ty| subtype_of(*ty) == Some(MODEL))
+}
+
+/// The types of a call that takes a user's ranges.
+pub(crate) fn resolve_for_user(name: &str, args: &[Arg], is_operator: bool) -> Option<Resolved> {
+    let of = Subtype::User(args.iter().find_map(|arg| UserRange::in_type(arg.ty))?.0);
+    let for_user = |Overload { args, ret }: &Overload| Overload {
+        args: args.iter().map(|ty| instance(*ty, of)).collect(),
+        ret: instance(*ret, of),
+    };
+    let is_general = |overload: &&Overload| has_model(overload) && overload.ret.typname() != name;
+    let all = Vec::from_iter(REGISTRY.overloads(name).filter(is_general).map(for_user));
+    let Choice::One(found) = choose(args, is_operator, all.iter()) else { return None };
+    Some(Resolved { args: found.args.clone(), ret: found.ret })
+}
+
+/// Whether an overload is the one that computes a call on a user's ranges.
+pub(crate) fn is_model_for(overload: &Overload, types: &[PgType]) -> bool {
+    let is_alike = |of: Subtype| {
+        let wanted = overload.args.iter().map(|ty| instance(*ty, of));
+        has_model(overload)
+            && wanted
+                .map(|ty| subtype_of(ty).map(|_| ty))
+                .eq(types.iter().map(|ty| subtype_of(*ty).map(|_| *ty)))
+    };
+    types
+        .iter()
+        .find_map(|ty| UserRange::in_type(*ty))
+        .is_some_and(|(range, _)| is_alike(Subtype::User(range)))
+}
+
+fn types_of_constructor(_: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
+    let Some((tag, values)) = args.split_first() else { return Ok(None) };
+    let ret = target_type(tag)?;
+    let wanted = match (UserRange::in_type(ret), values.len()) {
+        (Some((range, true)), count) => vec![range.ty(false); count],
+        (Some((range, false)), count @ (2 | 3)) => {
+            let bound = range.def().subtype;
+            [bound, bound, PgType::Text][..count].to_vec()
+        }
+        _ => return Ok(None),
+    };
+    let overload = Overload { args: wanted, ret };
+    Ok(matches!(choose(values, false, [&overload].into_iter()), Choice::One(_))
+        .then(|| Resolved { args: [&[PgType::Text], &overload.args[..]].concat(), ret }))
+}
+
+fn construct_for_user(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let call = Call { types: &call.types[1..], ..*call };
+    match (call.ret, &v[1..]) {
+        (PgType::Simple(Simple::Range(_)), values) => construct(&call, values),
+        (_, [Datum::Null]) => Ok(Datum::Null),
+        (_, ranges) => combine(&call, ranges),
     }
 }
 

@@ -312,6 +312,9 @@ impl Dependencies<'_> {
         let dependent = ty(def.id.oid());
         self.add_schema(dependent, &def.name);
         self.add(ty(def.id.oid() + 1), dependent, INTERNAL);
+        if def.principal() != def.id {
+            self.add(dependent, ty(def.principal().oid()), INTERNAL);
+        }
         let Some(domain) = base_of(def) else { return };
         self.add(dependent, ty(base_type(domain).0), NORMAL);
         for oid in [def.id.oid(), def.id.oid() + 1] {

@@ -1,14 +1,14 @@
-//! The types of users, and of the rows of their tables, in `pg_type` and `pg_enum`.
+//! The types of users, and of the rows of their tables, in `pg_type`, `pg_enum` and `pg_range`.
 
-use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, collation_oid};
+use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, collation_oid, default_class};
 use quorate_catalog::names::objects::TypeName;
 use quorate_catalog::roles::On;
 use quorate_catalog::types::DomainDef;
 use quorate_catalog::{ColumnDef, ObjectId, TypeDef, TypeKind};
-use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::names::QualifiedName;
+use quorate_types::{PgType, UserRange};
 
 use super::about::About;
 use super::relation::{Cell, Relation, row};
@@ -65,6 +65,9 @@ impl Traits {
             (Some(row), _) => Self::of_row(row),
             (_, Some(element)) => Self::of(element).of_arrays(),
             _ if matches!(ty, PgType::Enum(_)) => Self::LABEL,
+            _ if let Some((range, _)) = UserRange::in_type(ty) => {
+                Self { category: "R", collation: 0, ..Self::of(range.def().subtype).of_arrays() }
+            }
             _ => Self::ROW,
         };
         let collated = Collated::in_type(element_of(ty).unwrap_or(ty));
@@ -192,6 +195,11 @@ pub(super) fn pg_type(about: &About<'_>, out: &mut Relation) {
     let of_row = |id: ObjectId| {
         row! { typtype: 'c', typrelid: id.oid() }.into_iter().chain(functions("record"))
     };
+    let of_ranges = |letter: char, kind: &str| {
+        row! { typtype: letter, typanalyze: function(&format!("{kind}_typanalyze")) }
+            .into_iter()
+            .chain(functions(kind))
+    };
     for def in about.types() {
         add(about, out, (def.id, &def.name), (def.id.oid() + 1, Traits::of_defined(def)));
         out.amend(row! { typacl: about.rights(On::Object(def.id)) });
@@ -201,6 +209,8 @@ pub(super) fn pg_type(about: &About<'_>, out: &mut Relation) {
             }
             TypeKind::Domain(domain) => amend_domain(about, out, domain),
             TypeKind::Composite(_) => out.amend(of_row(def.id)),
+            TypeKind::Range(_) => out.amend(of_ranges('r', "range")),
+            TypeKind::Multirange(_) => out.amend(of_ranges('m', "multirange")),
         }
     }
     let tables = about.tables().map(|table| (table.id, &table.name));
@@ -223,5 +233,23 @@ pub(super) fn pg_enum(about: &About<'_>, out: &mut Relation) {
                 enumlabel: label,
             });
         }
+    }
+}
+
+pub(super) fn pg_range(about: &About<'_>, out: &mut Relation) {
+    for def in about.types() {
+        let TypeKind::Range(range) = def.kind else { continue };
+        let bound = range.def().subtype;
+        let collation = range.def().collation.as_deref().map(collation_oid);
+        let takes_bounds = |row: &Row| row.oids("proargtypes") == [bound.oid(); 2];
+        let mut named = range.def().difference.iter().flat_map(|name| PG_PROC.named(name));
+        out.add(row! {
+            rngtypid: def.id.oid(),
+            rngsubtype: bound.oid(),
+            rngmultitypid: range.ty(true).oid(),
+            rngcollation: collation.unwrap_or(Traits::of(bound).collation),
+            rngsubopc: default_class("btree", bound).map_or(0, Row::oid),
+            rngsubdiff: named.find(takes_bounds).map_or(0, Row::oid),
+        });
     }
 }

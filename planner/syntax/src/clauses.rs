@@ -21,8 +21,6 @@ pub(crate) fn known(mut tokens: Tokens) -> Tokens {
             |wanted: &str| word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted);
         if is("for") {
             lock_behind_limit(&mut tokens, at);
-        } else if is("operator") {
-            quantified_operator(&mut tokens, at);
         } else if is("qualify") {
             alias_named_qualify(&mut tokens, at);
         } else if is("gist_trgm_ops") {
@@ -58,19 +56,6 @@ fn lock_behind_limit(tokens: &mut [TokenWithSpan], at: usize) {
         let end = at + end_before(&tokens[at..], &["on", "returning"]);
         let limit = end_before(&tokens[at..end], &["limit", "offset", "fetch"]);
         tokens[at..end].rotate_left(limit);
-    }
-}
-
-/// `OPERATOR(pg_catalog.=) ANY` as `= ANY`.
-fn quantified_operator(tokens: &mut Tokens, at: usize) {
-    let is_quantified = ["any", "all", "some"].iter().any(|word| is_word(tokens.get(at + 6), word));
-    if is_quantified
-        && tokens[at + 3].token == Token::Period
-        && !is_word(tokens.get(at + 2), "quorate")
-        && tokens[at + 5].token == Token::RParen
-    {
-        let symbol = tokens[at + 4].clone();
-        tokens.splice(at..at + 6, [symbol]);
     }
 }
 

@@ -3,12 +3,13 @@
 use std::any::TypeId;
 
 use quorate_types::watchdog;
-use sqlparser::ast::{BinaryOperator, CastKind, DescribeAlias, Expr, Statement};
+use sqlparser::ast::{BinaryOperator, CastKind, DescribeAlias, Expr, Ident, Statement};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use crate::operators::{NO_OPERAND, is_operator};
 use crate::standard_json;
 
 /// PostgreSQL's dialect. With any expression as the name of an argument (`json_object('a': 1)`),
@@ -43,30 +44,63 @@ macro_rules! same {
     };
 }
 
+/// Whether `ANY (`, `SOME (` or `ALL (` is so many tokens ahead.
+fn is_quantifier(parser: &Parser, at: usize) -> bool {
+    matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if matches!(word.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL))
+        && parser.peek_nth_token_ref(at + 1).token == Token::LParen
+}
+
 /// The operator that comes next, if `ANY`, `SOME` or `ALL` follows it and sqlparser would refuse
 /// that.
 fn operator_before_quantifier(parser: &Parser) -> Option<String> {
     const ACCEPTED: &str = "= <> != < <= > >= ~ ~* !~ !~* ~~ ~~* !~~ !~~*";
-    let Token::Word(next) = &parser.peek_nth_token_ref(1).token else { return None };
-    if !matches!(next.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL)
-        || parser.peek_nth_token_ref(2).token != Token::LParen
+    is_quantifier(parser, 1).then_some(())?;
+    let token = &parser.peek_token_ref().token;
+    let symbol = token.to_string();
+    (is_operator(token) && !ACCEPTED.split(' ').any(|known| known == symbol)).then_some(symbol)
+}
+
+/// The parts of `OPERATOR(schema.symbol)` if that comes next, and the number of its tokens.
+fn qualified_operator(parser: &Parser) -> Option<(BinaryOperator, usize)> {
+    let token = |at| &parser.peek_nth_token_ref(at).token;
+    if !matches!(token(0), Token::Word(word) if word.keyword == Keyword::OPERATOR)
+        || *token(1) != Token::LParen
     {
         return None;
     }
-    let symbol = parser.peek_token_ref().token.to_string();
-    let is_operator = symbol.chars().all(|c| "+-*/<>=~!@#%^&|?".contains(c));
-    (is_operator && !ACCEPTED.split(' ').any(|known| known == symbol)).then_some(symbol)
+    let last = [2, 4, 6].into_iter().find(|at| *token(at + 1) != Token::Period)?;
+    let parts = (2..=last).step_by(2).map(|at| token(at).to_string());
+    (is_operator(token(last)) && *token(last + 1) == Token::RParen)
+        .then(|| (BinaryOperator::PGCustomBinaryOperator(parts.collect()), last + 2))
 }
 
-/// Reads `symbol ANY (…)` or `symbol ALL (…)`.
-fn quantified(parser: &mut Parser, left: &Expr, symbol: String) -> Result<Expr, ParserError> {
-    parser.advance_token();
+/// Reads a prefix operator that sqlparser does not know, and its operand.
+fn prefixed(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let first = parser.peek_token_ref();
+    let span = first.span;
+    let (op, length) = match &first.token {
+        Token::CustomBinaryOperator(symbol) => (BinaryOperator::Custom(symbol.clone()), 1),
+        _ => qualified_operator(parser)?,
+    };
+    (0..length).for_each(|_| parser.advance_token());
+    let right = parser.parse_subexpr(INNER.prec_value(Precedence::PgOther));
+    let left = Box::new(Expr::Identifier(Ident::with_span(span, NO_OPERAND)));
+    Some(right.map(|right| Expr::BinaryOp { left, op, right: Box::new(right) }))
+}
+
+/// Reads `ANY (…)` or `ALL (…)` after an operator of so many tokens.
+fn quantified(
+    parser: &mut Parser,
+    left: &Expr,
+    (compare_op, length): (BinaryOperator, usize),
+) -> Result<Expr, ParserError> {
+    (0..length).for_each(|_| parser.advance_token());
     let quantifier = parser.expect_one_of_keywords(&[Keyword::ANY, Keyword::SOME, Keyword::ALL])?;
     let right = match parser.parse_prefix()? {
         Expr::Nested(array) => array,
         query => Box::new(query),
     };
-    let (left, compare_op) = (Box::new(left.clone()), BinaryOperator::Custom(symbol));
+    let left = Box::new(left.clone());
     Ok(match quantifier {
         Keyword::ALL => Expr::AllOp { left, compare_op, right },
         _ => Expr::AnyOp { left, compare_op, right, is_some: quantifier == Keyword::SOME },
@@ -208,6 +242,9 @@ impl Dialect for Postgres {
                 query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| query)),
             );
         }
+        if let Some(operation) = prefixed(parser) {
+            return Some(operation);
+        }
         if let Some(construct) = standard_json::construct(parser) {
             return Some(construct);
         }
@@ -259,7 +296,12 @@ impl Dialect for Postgres {
         _precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
         if let Some(symbol) = operator_before_quantifier(parser) {
-            return Some(quantified(parser, expr, symbol));
+            return Some(quantified(parser, expr, (BinaryOperator::Custom(symbol), 1)));
+        }
+        if let Some(op) =
+            qualified_operator(parser).filter(|(_, length)| is_quantifier(parser, *length))
+        {
+            return Some(quantified(parser, expr, op));
         }
         if is_isnull(parser) {
             parser.advance_token();

@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{
-    self, ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, TableFactor, Value, VisitMut,
-    VisitorMut,
+    self, ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, ObjectName, TableFactor, Value,
+    VisitMut, VisitorMut,
 };
 
 use crate::names::folded;
@@ -21,6 +21,8 @@ pub enum Kind {
     Function,
     /// A collation.
     Collation,
+    /// A user's operator: its stored name, its schema and its symbol.
+    Operator,
 }
 
 /// Shows each name of an object to `each`, which may change its parts. That includes the names in
@@ -38,6 +40,27 @@ struct Names<'f> {
 /// A name of these parts.
 pub fn name_of(parts: &[String]) -> ObjectName {
     parts.iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>().into()
+}
+
+/// The operator of these parts. All but the last one are names.
+pub fn operator_of(parts: &[String]) -> BinaryOperator {
+    match parts {
+        [names @ .., symbol] if !names.is_empty() => {
+            let names = names.iter().map(|name| deparse::name(name));
+            BinaryOperator::PGCustomBinaryOperator(names.chain([symbol.clone()]).collect())
+        }
+        _ => BinaryOperator::Custom(parts.concat()),
+    }
+}
+
+/// The names and the symbol in `OPERATOR(…)`, which sqlparser leaves as they were written.
+pub fn parts_of_operator(written: &[String]) -> Vec<String> {
+    let plain = |part: &String| match part.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+    {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => part.to_lowercase(),
+    };
+    written.iter().map(plain).collect()
 }
 
 impl Names<'_> {
@@ -115,6 +138,17 @@ impl VisitorMut for Names<'_> {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         match expr {
             Expr::Function(call) => self.name(Kind::Function, &mut call.name),
+            Expr::BinaryOp { op, .. }
+            | Expr::AnyOp { compare_op: op, .. }
+            | Expr::AllOp { compare_op: op, .. } => {
+                if let BinaryOperator::PGCustomBinaryOperator(written) = op
+                    && written.len() == 3
+                {
+                    let mut parts = parts_of_operator(written);
+                    (self.each)(Kind::Operator, &mut parts);
+                    *op = operator_of(&parts);
+                }
+            }
             Expr::Collate { collation, .. } => self.name(Kind::Collation, collation),
             Expr::Cast { expr, data_type, .. } => {
                 let kind = match data_type.to_string().to_lowercase().as_str() {

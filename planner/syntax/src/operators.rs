@@ -5,6 +5,7 @@
 //! of several characters ends in `+` or `-` only if it has one of `SPECIAL`.
 
 use quorate_types::watchdog;
+use sqlparser::ast::Expr;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, TokenizerError};
 
@@ -65,8 +66,8 @@ pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
         (rest, from) = (rest.get(bytes..).unwrap_or(""), place);
     }
     out = crate::unicode::read_all(text, out)?;
-    if text.contains(TAXICAB) {
-        out = with_taxicabs(out);
+    if out.windows(2).any(|pair| pair.iter().all(|token| is_operator(&token.token))) {
+        out = joined(out, text);
     }
     Ok(match out.iter().any(|t| matches!(t.token, Token::CustomBinaryOperator(_))) {
         true => out.into_iter().flat_map(cut).collect(),
@@ -74,23 +75,58 @@ pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
     })
 }
 
-/// An operator of pgvector that sqlparser takes for three.
-const TAXICAB: &str = "<+>";
+/// The left operand of a prefix operator that sqlparser has no node for.
+pub const NO_OPERAND: &str = "quorate_no_operand";
 
-fn with_taxicabs(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    for token in tokens {
-        match &mut out[..] {
-            [.., first, plus]
-                if [&first.token, &plus.token, &token.token]
-                    == [&Token::Lt, &Token::Plus, &Token::Gt] =>
-            {
-                (first.token, first.span.end) =
-                    (Token::CustomBinaryOperator(TAXICAB.into()), token.span.end);
-                out.pop();
-            }
-            _ => out.push(token),
+/// Whether an expression stands for the missing operand of a prefix operator.
+pub fn is_no_operand(expr: &Expr) -> bool {
+    matches!(expr, Expr::Identifier(name) if name.value == NO_OPERAND && name.quote_style.is_none())
+}
+
+/// Whether a token is an operator, or a piece of one.
+pub fn is_operator(token: &Token) -> bool {
+    use Token::{Comma, DoubleColon, LBracket, LParen, Period, RBracket, RParen, SemiColon};
+    match token {
+        Token::Word(_)
+        | Token::Whitespace(_)
+        | Token::Number(..)
+        | Token::SingleQuotedString(_)
+        | Token::Placeholder(_)
+        | Comma
+        | DoubleColon
+        | LBracket
+        | LParen
+        | Period
+        | RBracket
+        | RParen
+        | SemiColon => false,
+        Token::Eq | Token::Mul | Token::Minus => true,
+        other => other.to_string().chars().all(|c| "+-*/<>=".contains(c) || SPECIAL.contains(&c)),
+    }
+}
+
+/// Whether a token is a built-in prefix operator. Earlier releases read `a=~b` as `a = ~b`.
+fn is_prefix(token: &TokenWithSpan) -> bool {
+    use Token::{AtSign, DoubleExclamationMark, Minus, PGCubeRoot, PGSquareRoot, Plus, Tilde};
+    matches!(
+        token.token,
+        Plus | Minus | Tilde | AtSign | PGSquareRoot | PGCubeRoot | DoubleExclamationMark
+    )
+}
+
+/// Joins the pieces of operators that sqlparser takes for several, such as `===` and `<+>`.
+fn joined(tokens: Vec<TokenWithSpan>, text: &str) -> Vec<TokenWithSpan> {
+    let mut offsets = Offsets::of(text);
+    let mut out = Vec::with_capacity(tokens.len());
+    for run in tokens.chunk_by(|a, b| is_operator(&a.token) && is_operator(&b.token)) {
+        if run[1..].iter().all(is_prefix) {
+            out.extend_from_slice(run);
+            continue;
         }
+        let span = Span::new(run[0].span.start, run[run.len() - 1].span.end);
+        let [start, end] = [span.start, span.end].map(|place| byte_at(offsets.at(place)));
+        let symbol = text.get(start..end).unwrap_or_default();
+        out.push(TokenWithSpan::new(Token::CustomBinaryOperator(symbol.into()), span));
     }
     out
 }

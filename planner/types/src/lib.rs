@@ -91,6 +91,7 @@ use interval_fields::Fields;
 pub use relations::Reg;
 pub use simple::Simple;
 pub use simple::composite::RowType;
+pub use simple::user_range::UserRange;
 pub use style::FormatSettings;
 pub use zone::Zone;
 
@@ -331,6 +332,7 @@ impl PgType {
                 Some(if known.def().oid == oid { PgType::Enum(known) } else { array })
             })
             .or_else(|| RowType::by_oid(oid))
+            .or_else(|| UserRange::by_oid(oid))
     }
 
     /// The type of a name in lower case, without modifier (`char` is `char(1)`).
@@ -550,6 +552,7 @@ impl PgType {
         match self {
             PgType::Enum(enum_type) => enum_type.tag(),
             PgType::Simple(Simple::Row(row_type)) => row_type.tag(),
+            _ if let Some((range, is_multi)) = UserRange::in_type(*self) => range.tag(is_multi),
             PgType::Simple(Simple::Collated(text)) => text.tag(),
             PgType::Array(element) if !element.is_vector() => format!("{}[]", element.ty().tag()),
             other => other.to_string(),
@@ -563,6 +566,9 @@ impl PgType {
         }
         if let Some(row_type) = RowType::tagged(text) {
             return Some(row_type.ty());
+        }
+        if let Some(range) = UserRange::tagged(text) {
+            return Some(range);
         }
         if let Some(collated) = collation::Collated::tagged(text) {
             return Some(collated.ty());
@@ -751,9 +757,10 @@ impl PgType {
 
 /// As `format_type` writes it: `numeric(12,2)`, `character varying(16)`, ….
 impl PgType {
-    /// Whether the type is an enumerated or a composite type.
+    /// Whether the type is an enumerated type, a composite type or a user's type of ranges.
     pub fn is_of_a_user(&self) -> bool {
         matches!(self, PgType::Enum(_) | PgType::Simple(Simple::Row(_)))
+            || UserRange::in_type(*self).is_some()
     }
 }
 

@@ -27,6 +27,13 @@ pub fn binary<'a>(bytes: &'a [u8], ty: PgType, recode: Recode<'_>) -> SqlResult<
         },
         // Their number, then the type before each field.
         (PgType::Simple(Simple::Row(row)), _) => parts(bytes, (4, 4), row.types(), recode)?,
+        // The flags, then the bounds.
+        (PgType::Simple(Simple::Range(of)), _) => {
+            parts(bytes, (1, 0), std::iter::repeat(of.ty()), recode)?
+        }
+        (PgType::Simple(Simple::Multirange(of)), _) => {
+            parts(bytes, (4, 0), std::iter::repeat(PgType::Simple(Simple::Range(of))), recode)?
+        }
         (PgType::Simple(Simple::Hstore), _) => {
             parts(bytes, (4, 0), std::iter::repeat(PgType::Text), recode)?
         }

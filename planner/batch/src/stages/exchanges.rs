@@ -32,9 +32,11 @@ pub fn can_distribute(root: &Step) -> bool {
     matches!(top.work, Work::Aggregate(_) | Work::Sort(_)) && root.all().all(can_travel)
 }
 
-/// Anonymous row types exist only on the node that has planned the statement.
+/// The tags of row types and of users' ranges hold only on the node that has planned the statement.
 fn is_portable(ty: PgType) -> bool {
-    !matches!(element_of(ty).unwrap_or(ty), PgType::Simple(Simple::Row(_) | Simple::Reg(_)))
+    let ty = element_of(ty).unwrap_or(ty);
+    !matches!(ty, PgType::Simple(Simple::Row(_) | Simple::Reg(_)))
+        && quorate_types::UserRange::in_type(ty).is_none()
 }
 
 fn is_sendable(expr: &Expr, depth: usize) -> bool {

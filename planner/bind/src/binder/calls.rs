@@ -181,7 +181,13 @@ impl Binder<'_> {
             return self.aggregate(&name, call);
         }
         let written = self.arguments(&name, call.args)?;
-        self.scalar_call(name, call, written)
+        if self.context.catalog.casts().next().is_none() {
+            return self.scalar_call(name, call, written);
+        }
+        self.with_implicit_casts(written.positional.clone(), |binder, positional| {
+            let named = written.named.clone();
+            binder.scalar_call(name.clone(), call, Arguments { positional, named, ..written })
+        })
     }
 
     /// A call of a function that is no aggregate.
@@ -215,6 +221,9 @@ impl Binder<'_> {
         }
         let bound = match name.as_str() {
             _ if is_variadic => self.variadic(&name, values)?,
+            _ if let Some(ty) = self.constructed_type(&name, call.name) => {
+                self.constructed(ty, call.name, values)?
+            }
             "coalesce" if !values.is_empty() => {
                 let (values, ty) = self.unify("COALESCE", values)?;
                 Expr::new(Kind::Coalesce, ty, values)

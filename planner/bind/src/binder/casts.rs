@@ -188,6 +188,10 @@ impl Binder<'_> {
 
     /// Converts a value for a column.
     pub(super) fn assign(&mut self, expr: Expr, to: PgType, column: &str) -> SqlResult<Expr> {
+        let expr = match self.user_cast(&expr, to, Context::Assignment) {
+            Some(cast) => self.apply_cast(cast, expr)?,
+            None => expr,
+        };
         let expr = if to.uncollated().is_string() { expr } else { self.retyped(expr, to)? };
         if is_assignable(&expr, to, Context::Assignment) {
             return self.convert(expr, to, false);
@@ -251,6 +255,10 @@ impl Binder<'_> {
         let mut value = self.expr_for(operand, ty)?;
         if quorate_syntax::standard_json::is_constructor(operand) {
             value = self.json_returned(value, ty)?;
+        }
+        if let Some(cast) = self.user_cast(&value, ty, Context::Explicit) {
+            self.note_cast(operand, target, cast);
+            value = self.apply_cast(cast, value)?;
         }
         self.cast_to(value, target)
     }

@@ -7,6 +7,7 @@
 //!   `hypothetical`, `windows`.
 //! * Collations: `derivation`, `collations`, `locale`, `letter_case`.
 //! * Users' routines: `routines`, `overloads`, `inlining`; the names in their bodies: `variables`.
+//! * Users' other objects: `user_operators`, `user_ranges`.
 //! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
 //! * Writes: `modify`, `insert`, `merge`, `triggers`; definitions: `stored`, `partitions`, `notes`.
 
@@ -57,6 +58,8 @@ mod strictness;
 mod table_functions;
 mod triggers;
 mod updatable;
+mod user_operators;
+mod user_ranges;
 mod variables;
 mod versions;
 mod views;
@@ -91,6 +94,7 @@ use sqlparser::ast;
 use sqlparser::tokenizer::Location;
 pub use stored::Definition;
 pub use updatable::ViewBase;
+pub use user_operators::has_operator;
 pub use variables::{BoundValue, Declared, Precedence, Variables};
 pub use violations::Violation;
 
@@ -190,6 +194,8 @@ pub struct Binder<'a> {
     secured_rows: BTreeMap<Col, policies::Secured>,
     /// The tables that are read together with their children, by the column of the rows' keys.
     families: BTreeMap<Col, inheritance::Family>,
+    /// The user's operator that the expression which is being bound has turned out to be.
+    used_operator: Option<ObjectId>,
     /// The tables whose policies enclose the text.
     in_policies_of: Vec<ObjectId>,
     /// Whether the statement uses a table with row-level security.
@@ -257,6 +263,7 @@ impl<'a> Binder<'a> {
             target_reads: Vec::new(),
             secured_rows: BTreeMap::new(),
             families: BTreeMap::new(),
+            used_operator: None,
             in_policies_of: Vec::new(),
             is_for_viewer: false,
             is_for_client: false,

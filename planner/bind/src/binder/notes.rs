@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use quorate_catalog::listed::operators::Cast;
+use quorate_catalog::routines::aggregates::SupportFunction;
 use quorate_catalog::{ColumnId, ObjectId, user_type_name};
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
@@ -13,7 +15,8 @@ use super::Binder;
 use super::expr::name_parts;
 use super::items::{At, Attribute, Item, Source};
 use crate::places::{
-    address, address_of_query, alias_of, at_expr, at_factor, at_ident, at_name, is_table,
+    address, address_of_query, alias_of, at_expr, at_factor, at_ident, at_name, at_operands,
+    is_table,
 };
 use crate::tree::{Col, Expr, Kind, Offset};
 
@@ -61,6 +64,10 @@ pub(crate) struct Notes {
     pub user_types: HashMap<At, ObjectId>,
     /// The routine that a name calls.
     pub routines: HashMap<At, ObjectId>,
+    /// The operator of a user that an operation calls, by the places of its operands.
+    pub operators: HashMap<[At; 2], ObjectId>,
+    /// The function of a user's cast, by the place of its operand and its written type.
+    pub casts: HashMap<(At, String), Option<SupportFunction>>,
     /// The input of a routine that a name stands for.
     pub inputs: HashMap<At, usize>,
     /// The routines that the text calls, and the relations that its literals name.
@@ -96,9 +103,13 @@ impl Binder<'_> {
 
     /// Notes the type of an expression, and what it refers to if it is a name.
     pub(super) fn note_expr(&mut self, expr: &ast::Expr, bound: &Expr) {
+        let operator = self.used_operator.take();
         if !self.takes_notes() {
             return;
         }
+        self.note(|notes| {
+            notes.operators.extend(operator.and_then(|id| Some((at_operands(expr)?, id))))
+        });
         self.note(|notes| _ = notes.types.insert(address(expr), bound.ty));
         let input = match bound.kind {
             Kind::Param(at) => self.inputs.get(at).filter(|input| input.field.is_none()),
@@ -242,6 +253,12 @@ impl Binder<'_> {
     pub(super) fn note_collation(&mut self, name: &ast::ObjectName, full: &QualifiedName) {
         let id = self.context.catalog.made_collation(full).map(|def| def.id);
         self.note(|notes| notes.user_types.extend(id.map(|id| (at_name(name), id))));
+    }
+
+    pub(super) fn note_cast(&mut self, operand: &ast::Expr, target: &ast::DataType, cast: &Cast) {
+        self.note(|notes| {
+            _ = notes.casts.insert((at_expr(operand), target.to_string()), cast.function.clone())
+        });
     }
 
     pub(super) fn note_named(&mut self, id: ObjectId) {

@@ -5,6 +5,8 @@ use quorate_functions::names::operator_function;
 use quorate_functions::resolve::was_text;
 use quorate_functions::resolve::{comparable, postgres, undefined_operator};
 use quorate_functions::text::trigrams;
+use quorate_syntax::objects::parts_of_operator;
+use quorate_syntax::operators::is_no_operand;
 use quorate_syntax::spelling::SYMMETRIC;
 use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -19,18 +21,11 @@ use super::expr::unnested;
 use super::query::Bound;
 use super::row_ids::name_rows;
 use super::sharing::{operand_for, share};
+use super::user_operators::Candidates;
 use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
 
 const CITEXT: PgType = PgType::Simple(Simple::Citext);
-
-/// The schema in `OPERATOR(…)`, which sqlparser leaves as it was written.
-fn schema_of_operator(written: &str) -> String {
-    match written.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        Some(quoted) => quoted.replace("\"\"", "\""),
-        None => written.to_lowercase(),
-    }
-}
 
 fn comparison(symbol: &str) -> Option<CompareOp> {
     use CompareOp::{Eq, Ge, Gt, Le, Lt, Ne};
@@ -60,7 +55,37 @@ pub(super) enum Side {
     Fields(Vec<Expr>),
 }
 
-impl Binder<'_> {
+/// An operator as it is written: its symbol, and the operators of users that it may stand for.
+pub(super) struct Written<'c> {
+    symbol: String,
+    candidates: Candidates<'c>,
+}
+
+impl Written<'_> {
+    pub fn built_in(symbol: &str) -> Self {
+        Self { symbol: symbol.into(), candidates: Vec::new() }
+    }
+
+    fn is_built_in_for(&self, operands: [PgType; 2]) -> bool {
+        self.candidates.is_empty() || super::has_operator(&self.symbol, &operands)
+    }
+}
+
+impl<'a> Binder<'a> {
+    fn written(&self, op: &BinaryOperator) -> Written<'a> {
+        let symbol = self.symbol_of(op);
+        Written { candidates: self.operators_of(op, &symbol), symbol }
+    }
+
+    fn apply(&mut self, op: &Written<'a>, left: Expr, right: Expr) -> SqlResult<Expr> {
+        if op.candidates.is_empty() && self.context.catalog.casts().next().is_none() {
+            return self.operator(&op.symbol, left, right);
+        }
+        self.operation(&op.candidates, vec![left, right], |binder, mut both| {
+            binder.operator(&op.symbol, both.remove(0), both.remove(0))
+        })
+    }
+
     fn symbol_of(&self, op: &BinaryOperator) -> String {
         let catalog = self.context.catalog;
         let has_operators = |schema: &str| {
@@ -68,10 +93,12 @@ impl Binder<'_> {
                 || catalog.extensions().any(|def| catalog.name_of_home(def.home) == Some(schema))
         };
         match op {
-            BinaryOperator::PGCustomBinaryOperator(parts) => match parts.as_slice() {
-                [schema, symbol] if has_operators(&schema_of_operator(schema)) => symbol.clone(),
-                _ => parts.join("."),
-            },
+            BinaryOperator::PGCustomBinaryOperator(parts) => {
+                match parts_of_operator(parts).as_slice() {
+                    [schema, symbol] if has_operators(schema) => symbol.clone(),
+                    _ => parts.join("."),
+                }
+            }
             other => other.to_string(),
         }
     }
@@ -91,8 +118,19 @@ impl Binder<'_> {
     }
 
     pub(super) fn unary(&mut self, op: UnaryOperator, operand: &ast::Expr) -> SqlResult<Expr> {
+        if op == UnaryOperator::Not {
+            return Ok(self.inner_condition(operand, "NOT")?.negated());
+        }
+        let operand = self.expr(operand)?;
+        self.operation(
+            &self.operators_named(&op.to_string()),
+            vec![operand],
+            |binder, mut operands| binder.prefix_operator(op, operands.remove(0)),
+        )
+    }
+
+    fn prefix_operator(&mut self, op: UnaryOperator, mut operand: Expr) -> SqlResult<Expr> {
         let name = match op {
-            UnaryOperator::Not => return Ok(self.inner_condition(operand, "NOT")?.negated()),
             UnaryOperator::Minus => "pg_neg",
             UnaryOperator::Plus => "pg_plus",
             UnaryOperator::BitwiseNot => "pg_bitnot",
@@ -100,9 +138,8 @@ impl Binder<'_> {
             UnaryOperator::PGCubeRoot => "cbrt",
             UnaryOperator::PGAbs => "abs",
             UnaryOperator::PGPrefixFactorial => "pg_ts_not",
-            other => return Err(no_operator(&other.to_string(), &[self.expr(operand)?])),
+            other => return Err(no_operator(&other.to_string(), &[operand])),
         };
-        let mut operand = self.expr(operand)?;
         if name == "sqrt" && operand.ty.is_number() {
             operand = self.convert(operand, PgType::Float8, false)?;
         }
@@ -115,31 +152,36 @@ impl Binder<'_> {
         op: &BinaryOperator,
         right: &ast::Expr,
     ) -> SqlResult<Expr> {
-        let symbol = self.symbol_of(op);
         if *op == BinaryOperator::And {
-            let both = vec![self.condition(left, &symbol)?, self.condition(right, &symbol)?];
+            let both = vec![self.condition(left, "AND")?, self.condition(right, "AND")?];
             return Ok(Expr::all(both));
         }
         if *op == BinaryOperator::Or {
-            let first = self.inner_condition(left, &symbol)?;
-            return Ok(Expr::any(vec![first, self.inner_condition(right, &symbol)?]));
+            let first = self.inner_condition(left, "OR")?;
+            return Ok(Expr::any(vec![first, self.inner_condition(right, "OR")?]));
         }
-        if symbol == "<=>" {
+        let written = self.written(op);
+        let symbol = written.symbol.as_str();
+        if is_no_operand(left) {
+            let operand = self.expr(right)?;
+            return self.prefix_operation(op, symbol, operand);
+        }
+        if symbol == "<=>" && written.candidates.is_empty() {
             return self.same(left, right, true);
         }
         let left = self.side(left)?;
         if let (Side::Fields(fields), ast::Expr::Subquery(query)) = (&left, unnested(right))
-            && let Some(op) = comparison(&symbol)
+            && comparison(symbol).is_some()
         {
             return self.quantified_query(
                 fields.clone(),
-                op.symbol(),
+                &written,
                 query,
                 SubqueryKind::Scalar,
                 false,
             );
         }
-        match (left, self.side(right)?, comparison(&symbol)) {
+        match (left, self.side(right)?, comparison(symbol)) {
             (Side::Fields(left), Side::Fields(right), Some(op)) => {
                 self.compare_rows(op, left, right)
             }
@@ -154,7 +196,7 @@ impl Binder<'_> {
             (left, right, _) => {
                 let left = self.side_value(left)?;
                 let right = self.side_value(right)?;
-                self.operator(&symbol, left, right)
+                self.apply(&written, left, right)
             }
         }
     }
@@ -333,14 +375,20 @@ impl Binder<'_> {
                 if is_inner && let Some(test) = self.ctid_in_sets(&left, subquery)? {
                     return Ok(Some(negated_if(*negated, test)));
                 }
-                self.quantified_query(left, "=", subquery, SubqueryKind::Any, false)
-                    .map(|expr| negated_if(*negated, expr))
+                self.quantified_query(
+                    left,
+                    &Written::built_in("="),
+                    subquery,
+                    SubqueryKind::Any,
+                    false,
+                )
+                .map(|expr| negated_if(*negated, expr))
             }
             E::AnyOp { left, compare_op, right, is_some: _ } => {
-                self.quantified(left, &self.symbol_of(compare_op), right, false)
+                self.quantified(left, &self.written(compare_op), right, false)
             }
             E::AllOp { left, compare_op, right } => {
-                self.quantified(left, &self.symbol_of(compare_op), right, true)
+                self.quantified(left, &self.written(compare_op), right, true)
             }
             E::Like { negated, any, expr, pattern, escape_char } => self.like(
                 (if *negated { "!~~" } else { "~~" }, *any),
@@ -380,11 +428,12 @@ impl Binder<'_> {
         if escape.is_some() && (is_any || all.is_some()) {
             return Err(SqlError::syntax("syntax error at or near \"ESCAPE\""));
         }
+        let written = Written { symbol: symbol.into(), candidates: self.operators_named(symbol) };
         if let Some(array) = all {
-            return self.quantified(value, symbol, &array, true);
+            return self.quantified(value, &written, &array, true);
         }
         if is_any {
-            return self.quantified(value, symbol, pattern, false);
+            return self.quantified(value, &written, pattern, false);
         }
         let value = self.expr(value)?;
         let mut pattern = self.expr(pattern)?;
@@ -392,7 +441,7 @@ impl Binder<'_> {
             let args = vec![pattern, self.literal(&escape.value)?];
             pattern = self.call("pg_like_escape", args)?;
         }
-        self.operator(symbol, value, pattern)
+        self.apply(&written, value, pattern)
     }
 
     fn fields_or_value(&mut self, expr: &ast::Expr) -> SqlResult<Vec<Expr>> {
@@ -471,13 +520,14 @@ impl Binder<'_> {
     fn quantified(
         &mut self,
         left: &ast::Expr,
-        symbol: &str,
+        written: &Written<'a>,
         right: &ast::Expr,
         is_all: bool,
     ) -> SqlResult<Expr> {
+        let symbol = written.symbol.as_str();
         if let ast::Expr::Subquery(query) = unnested(right) {
             let left = self.fields_or_value(left)?;
-            return self.quantified_query(left, symbol, query, SubqueryKind::Any, is_all);
+            return self.quantified_query(left, written, query, SubqueryKind::Any, is_all);
         }
         let value = self.expr(left)?;
         let array = self.expr(right)?;
@@ -491,8 +541,9 @@ impl Binder<'_> {
                 );
             }
         };
-        let Some(op) = comparison(symbol) else {
-            return self.quantified_elements(value, symbol, array, is_all);
+        let Some(op) = comparison(symbol).filter(|_| written.is_built_in_for([value.ty, element]))
+        else {
+            return self.quantified_elements(value, written, array, is_all);
         };
         let stand_in = self.as_element_of(Expr::null(element), &array);
         let [value, wanted] = self.comparable(symbol, value, stand_in)?;
@@ -525,14 +576,14 @@ impl Binder<'_> {
     fn quantified_elements(
         &mut self,
         value: Expr,
-        symbol: &str,
+        written: &Written<'a>,
         array: Expr,
         is_all: bool,
     ) -> SqlResult<Expr> {
         let array = match array.ty {
             PgType::Unknown => {
                 // The element has the type that the operator gives to an untyped operand.
-                let test = self.operator(symbol, value.clone(), Expr::default())?;
+                let test = self.apply(written, value.clone(), Expr::default())?;
                 let ty = untyped_operand(&test).unwrap_or(PgType::Text);
                 self.convert(array, array_of(ty.without_modifier())?, false)?
             }
@@ -542,7 +593,7 @@ impl Binder<'_> {
         share(vec![self.shareable(value)], |value| {
             let element = Expr::new(Kind::Operand(Scope::Element, 0), ty, Vec::new());
             let element = self.as_element_of(element, &array);
-            let test = self.operator(symbol, value[0].clone(), element)?;
+            let test = self.apply(written, value[0].clone(), element)?;
             check_boolean(&test)?;
             Ok(negated_if(is_all, Expr::test(Kind::SomeElement, [array, negated_if(is_all, test)])))
         })
@@ -551,7 +602,7 @@ impl Binder<'_> {
     fn quantified_query(
         &mut self,
         mut left: Vec<Expr>,
-        symbol: &str,
+        written: &Written<'a>,
         query: &ast::Query,
         kind: SubqueryKind,
         is_all: bool,
@@ -566,31 +617,34 @@ impl Binder<'_> {
             let amount = if left.len() < right.len() { "many" } else { "few" };
             return Err(SqlError::syntax(format!("subquery has too {amount} columns")));
         }
-        self.over_rows(left, symbol, (rel, right), kind, is_all)
+        self.over_rows(left, written, (rel, right), kind, is_all)
     }
 
     pub(super) fn over_rows(
         &mut self,
         left: Vec<Expr>,
-        symbol: &str,
+        written: &Written<'a>,
         (rel, mut right): (crate::tree::Rel, Vec<Expr>),
         kind: SubqueryKind,
         is_all: bool,
     ) -> SqlResult<Expr> {
+        let symbol = written.symbol.as_str();
         if (symbol, kind, is_all) == ("=", SubqueryKind::Any, false) && name_rows(&left, &right) {
             return self.row_among(left, rel, right);
         }
         let mut args = Vec::new();
         let mut operands = Vec::new();
         for (field, other) in left.into_iter().zip(&right) {
-            let comparable = match comparison(symbol) {
+            let comparable = match comparison(symbol)
+                .filter(|_| written.is_built_in_for([field.ty, other.ty]))
+            {
                 Some(_) => self.comparable(symbol, field, other.clone()).map(|[expr, _]| expr)?,
                 None => self.known(field)?,
             };
             operands.push(operand_for(self.with_collation_outside(comparable), &mut args));
         }
         let test = match (comparison(symbol), right.len()) {
-            (_, 1) => self.operator(symbol, operands.remove(0), right.remove(0))?,
+            (_, 1) => self.apply(written, operands.remove(0), right.remove(0))?,
             (Some(op), _) => self.compare_rows(op, operands, right)?,
             _ => {
                 return Err(SqlError::unsupported(format_args!(

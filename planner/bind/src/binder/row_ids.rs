@@ -12,6 +12,7 @@ use quorate_types::simple::row_id::{RowId, TID};
 use sqlparser::ast;
 
 use super::Binder;
+use super::operators::Written;
 use super::query::Bound;
 use super::sharing::{operand_for, share};
 use crate::tree::{AggregateCall, Col, CompareOp, Expr, Kind, Op, Rel, Subquery, SubqueryKind};
@@ -74,7 +75,7 @@ impl Binder<'_> {
             {
                 let col = self.column_for("ctid", &right);
                 let rows = (Rel::default().compute(vec![(col, right)]), vec![self.column(col)]);
-                self.over_rows(vec![left], "=", rows, SubqueryKind::Any, false)
+                self.over_rows(vec![left], &Written::built_in("="), rows, SubqueryKind::Any, false)
             }
             CompareOp::Eq => match vec![self.numbered(left)?, self.numbered(right)?] {
                 both if both.iter().all(may_repeat) => self.same_version(both),
@@ -143,7 +144,7 @@ impl Binder<'_> {
         let call = self.set_call("unnest", vec![array])?;
         let element = self.column(call.column);
         let rows = (Rel::leaf(Op::Sets(vec![call], None)), vec![element]);
-        self.over_rows(vec![value], symbol, rows, SubqueryKind::Any, is_all)
+        self.over_rows(vec![value], &Written::built_in(symbol), rows, SubqueryKind::Any, is_all)
     }
 
     /// `ctid IN (query)` below a `NOT` or an `OR`, where the planner needs plain equalities to

@@ -123,6 +123,10 @@ impl Binder<'_> {
             let args = self.arguments(name, args)?;
             calls.push(match self.routine_call(written, &args, Some(defined))? {
                 Some(value) => self.routine_rows(written, value)?,
+                None if let Some(ty) = self.constructed_type(name, written) => {
+                    let range = self.constructed(ty, written, fixed(name, args)?)?;
+                    self.routine_rows(written, range)?
+                }
                 None => self.table_call(name, fixed(name, args)?, defined)?,
             });
         }

@@ -15,6 +15,7 @@ mod naming;
 mod operators;
 mod policies;
 mod rewrite;
+mod user_operators;
 mod writes;
 
 use std::sync::Arc;

@@ -9,6 +9,7 @@ use quorate_catalog::{CatalogSnapshot, extensions};
 use quorate_syntax::deparse::unnested;
 use quorate_syntax::names::{column_name, folded, is_star};
 use quorate_syntax::objects::name_of;
+use quorate_syntax::operators::is_no_operand;
 use quorate_syntax::walk;
 use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, Ident,
@@ -20,6 +21,7 @@ use sqlparser::tokenizer::{Location, Span};
 use super::constants;
 use super::constants::{cast, number};
 use super::naming::{Named, name_all};
+use super::user_operators::Replacement;
 use crate::binder::{At, Notes, Source};
 use crate::places::{alias_of, at_expr, at_factor, at_ident, at_name};
 
@@ -57,6 +59,8 @@ pub(super) struct Rewriter<'r> {
     uncast: HashSet<At>,
     /// The names of the outputs of the enclosing selects, as the original text gave them.
     outputs: Vec<Vec<String>>,
+    /// The replacements for the enclosing expressions.
+    replacements: Vec<Option<Replacement>>,
 }
 
 /// A column that the text reads has been dropped.
@@ -182,8 +186,8 @@ fn values_of(list: &[SelectItem]) -> Option<Vec<&Expr>> {
 
 impl<'r> Rewriter<'r> {
     pub fn new(notes: &'r Notes, catalog: &'r CatalogSnapshot, detail: Detail) -> Self {
-        let (items, uncast, outputs) = Default::default();
-        Self { notes, catalog, is_query: false, detail, items, uncast, outputs }
+        let (items, uncast, outputs, replacements) = Default::default();
+        Self { notes, catalog, is_query: false, detail, items, uncast, outputs, replacements }
     }
 
     /// Rewrites a query, and gives its first columns these names.
@@ -350,6 +354,8 @@ impl<'r> Rewriter<'r> {
         if let Some(def) = id.and_then(|id| self.catalog.routine_by_id(*id)) {
             let span = name.0[0].as_ident().map_or(Span::empty(), |first| first.span);
             *name = def.stored_name().map(|part| Ident { span, ..ident(&part) }).to_vec().into();
+        } else if let Some(id) = self.notes.user_types.get(&at_name(name)) {
+            constants::name_by_id(*id, self.catalog).into_iter().for_each(|full| *name = full);
         } else if let [schema, local] = &name.0[..]
             && let Some((schema, local)) = schema.as_ident().zip(local.as_ident())
             && self.catalog.extension_of_call(&folded(schema), &folded(local)).is_some()
@@ -580,10 +586,20 @@ impl VisitorMut for Rewriter<'_> {
             }
             _ => {}
         }
+        self.replacements.push(self.replacement(expr));
         Flow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> Flow {
+        if let Some(replacement) = self.replacements.pop().flatten() {
+            if let Expr::Cast { data_type, .. } = expr {
+                self.data_type(data_type);
+            }
+            return required(replacement.apply(expr));
+        }
+        if is_no_operand(expr) {
+            return Flow::Continue(());
+        }
         // A column that is added or renamed later could take the name of a routine's input.
         let is_name = matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
         if is_name && let Some(input) = self.notes.inputs.get(&at_expr(expr)) {
@@ -602,6 +618,8 @@ impl VisitorMut for Rewriter<'_> {
             Expr::Cast { data_type, .. } => self.data_type(data_type),
             // An extension may move to another schema.
             Expr::BinaryOp { op: BinaryOperator::PGCustomBinaryOperator(parts), .. }
+            | Expr::AnyOp { compare_op: BinaryOperator::PGCustomBinaryOperator(parts), .. }
+            | Expr::AllOp { compare_op: BinaryOperator::PGCustomBinaryOperator(parts), .. }
                 if parts.len() == 2 && parts[0] != "quorate" =>
             {
                 "pg_catalog".clone_into(&mut parts[0]);

@@ -135,10 +135,19 @@ impl Copier<'_> {
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
                         .with_detail("It is not the one of the backup."));
                 }
+                None if let Some(range) = self
+                    .renumbering
+                    .objects
+                    .get(&def.principal())
+                    .filter(|_| def.principal() != def.id) =>
+                {
+                    let copy = wanted.with_id(ObjectId(range.0 + 2));
+                    self.new.types.push(copy.clone());
+                    copy
+                }
                 None => {
                     let copy = wanted.with_id(self.next_id());
-                    // The next id is that of its arrays.
-                    self.next_id();
+                    (1..copy.id_count()).for_each(|_| _ = self.next_id());
                     self.new.types.push(copy.clone());
                     copy
                 }

@@ -233,7 +233,7 @@ impl Definitions {
                 open.extend(listed.flat_map(|def| self.needed_by(def)));
             }
         }
-        self.types.retain(|def| needed.contains(&def.id));
+        self.types.retain(|def| needed.contains(&def.principal()));
         self.collations.retain(|def| needed.contains(&def.id));
         self.routines.retain(|def| needed.contains(&def.id));
         self.listed.retain(|def| needed.contains(&def.id));

@@ -141,6 +141,8 @@ impl CatalogSnapshot {
                 Kind::Type if quorate_types::PgType::by_name(&parts.join(".")).is_some() => None,
                 Kind::Type => self.id_of_type(&name),
                 Kind::Collation => self.made_collation(&name).map(|def| def.id),
+                Kind::Operator => self.stored_operator(parts).map(|(def, _)| def.id),
+                Kind::Function if parts.len() == 2 => self.range_type(&name).map(|def| def.id),
                 Kind::Function => self.stored_routine(parts).map(|def| def.id),
             });
         };
@@ -158,7 +160,14 @@ impl CatalogSnapshot {
             return def.described(self);
         }
         if let Some(def) = self.listed_by_id(id) {
-            return def.described();
+            let shown =
+                |ty: &crate::routines::RoutineType| ty.sql(self, &crate::names::public_alone());
+            return match &def.body {
+                crate::listed::Listed::Cast(cast) => {
+                    format!("cast from {} to {}", shown(&cast.types[0]), shown(&cast.types[1]))
+                }
+                _ => def.described(),
+            };
         }
         let kind = match self.table_by_id(id) {
             Some(table) if table.materialized.is_some() => "materialized view",

@@ -42,6 +42,7 @@ impl Needs<'_> {
                 base.iter().for_each(|base| self.domain(base));
             }
             TypeKind::Composite(row) => self.ty(row.ty()),
+            TypeKind::Range(_) | TypeKind::Multirange(_) => self.add(Feature::UserRanges),
         }
     }
 
@@ -142,6 +143,14 @@ impl Needs<'_> {
         let ListedDef { id: _, oid: _, name, comment: _, body } = def;
         match body {
             Listed::Extension(_) if name.local() == cron::NAME => self.add(Feature::ScheduledSql),
+            Listed::Operator(operator) => {
+                operator.operands.iter().for_each(|ty| self.routine_type(ty));
+                self.add(Feature::UserOperators);
+            }
+            Listed::Cast(cast) => {
+                cast.types.iter().for_each(|ty| self.routine_type(ty));
+                self.add(Feature::UserOperators);
+            }
             Listed::Configuration(_)
             | Listed::Dictionary(..)
             | Listed::EventTrigger(_)
@@ -208,6 +217,7 @@ impl Needs<'_> {
                 Listed::EventTrigger(_) => Feature::EventTriggers,
                 Listed::Publication(_) => Feature::Replication,
                 Listed::Extension(_) => Feature::ListedDefinitions,
+                Listed::Operator(_) | Listed::Cast(_) => Feature::UserOperators,
             });
         }
         self.add_if(!built_in.is_empty(), Feature::BuiltInRights);

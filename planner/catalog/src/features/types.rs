@@ -97,6 +97,9 @@ impl Needs<'_> {
             | Simple::Multirange(Int4 | Int8 | Numeric | Timestamp | TimestampTz | Date) => {
                 Feature::StructuredTypes
             }
+            Simple::Range(Subtype::User(_)) | Simple::Multirange(Subtype::User(_)) => {
+                Feature::UserRanges
+            }
             Simple::Row(row) => {
                 row.types().for_each(|field| self.ty(field));
                 match self.catalog.tables_in(row.ty()).next() {

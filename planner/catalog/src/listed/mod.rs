@@ -1,10 +1,11 @@
 //! The kinds of definitions of which a database has few, so that they are found in one list: text
-//! search objects, event triggers, publications and extensions. They have an owner, but no
-//! privileges.
+//! search objects, event triggers, publications, extensions, operators and casts. They have an
+//! owner, but no privileges.
 
 pub(crate) mod entry;
 pub mod events;
 mod lookup;
+pub mod operators;
 pub mod publications;
 pub mod search;
 
@@ -29,21 +30,27 @@ pub enum ListedKind {
     Publication,
     /// `EXTENSION`. It is named like an event trigger, and has a schema for its members.
     Extension,
+    /// `OPERATOR`
+    Operator,
+    /// `CAST`. It is named like an event trigger.
+    Cast,
 }
 
 impl ListedKind {
     /// All kinds.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 7] = [
         Self::Configuration,
         Self::Dictionary,
         Self::EventTrigger,
         Self::Publication,
         Self::Extension,
+        Self::Operator,
+        Self::Cast,
     ];
 
     /// Whether objects of the kind are in schemas.
     pub fn has_schema(self) -> bool {
-        matches!(self, Self::Configuration | Self::Dictionary)
+        matches!(self, Self::Configuration | Self::Dictionary | Self::Operator)
     }
 
     /// The kind's name in statements and messages.
@@ -54,6 +61,8 @@ impl ListedKind {
             Self::EventTrigger => "event trigger",
             Self::Publication => "publication",
             Self::Extension => "extension",
+            Self::Operator => "operator",
+            Self::Cast => "cast",
         }
     }
 
@@ -65,6 +74,8 @@ impl ListedKind {
             Self::EventTrigger => "pg_event_trigger",
             Self::Publication => "pg_publication",
             Self::Extension => "pg_extension",
+            Self::Operator => "pg_operator",
+            Self::Cast => "pg_cast",
         }
     }
 }
@@ -82,6 +93,10 @@ pub enum Listed {
     Publication(Box<publications::Publication>),
     /// An extension, with the schema of its members.
     Extension(Home),
+    /// An operator.
+    Operator(Box<operators::Operator>),
+    /// A cast.
+    Cast(Box<operators::Cast>),
 }
 
 /// A listed object.
@@ -108,11 +123,16 @@ impl ListedDef {
             Listed::EventTrigger(_) => ListedKind::EventTrigger,
             Listed::Publication(_) => ListedKind::Publication,
             Listed::Extension(_) => ListedKind::Extension,
+            Listed::Operator(_) => ListedKind::Operator,
+            Listed::Cast(_) => ListedKind::Cast,
         }
     }
 
     /// The object as messages name it.
     pub fn described(&self) -> String {
+        if let Listed::Operator(operator) = &self.body {
+            return format!("operator {}.{}", self.name.schema(), operator.symbol);
+        }
         let name = self.name.without_database().sql();
         format!("{} {}", self.kind().words(), name.trim_start_matches("pg_catalog."))
     }

@@ -42,6 +42,9 @@ impl ListedDef {
     pub fn is_named_in(&self, sql: &str) -> bool {
         let name = self.name.without_database();
         let mut spellings = vec![name.sql_with_schema()];
+        if self.kind() == ListedKind::Operator {
+            return sql.contains(name.local());
+        }
         // The name of a dictionary is stored as it was written.
         if self.kind() == ListedKind::Dictionary && Dictionary::named(name.local()).is_none() {
             spellings.push(name.sql());
@@ -102,9 +105,11 @@ impl CatalogSnapshot {
                 Analyzer(mapping.each_ref().map(found)).to_string()
             }
             Listed::Dictionary(dictionary, _) => dictionary.to_string(),
-            Listed::EventTrigger(_) | Listed::Publication(_) | Listed::Extension(_) => {
-                String::new()
-            }
+            Listed::EventTrigger(_)
+            | Listed::Publication(_)
+            | Listed::Extension(_)
+            | Listed::Operator(_)
+            | Listed::Cast(_) => String::new(),
         }
     }
 

@@ -98,6 +98,7 @@ const NAMES: &[(Feature, &str)] = &[
     ),
     (Feature::OrderedChanges, "like_escape"),
     (Feature::ScheduledSql, "pg_check_schedule"),
+    (Feature::UserRanges, "pg_user_range"),
 ];
 
 /// The feature that came with a built-in name; `None` for an older name, or one that is not built

@@ -19,7 +19,7 @@ use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
 /// A feature whose nodes all compute as this release does. A new entry raises it.
-pub const NEWEST: Feature = Feature::ScheduledSql;
+pub const NEWEST: Feature = Feature::UserRanges;
 
 /// The format that a new expression records.
 pub const CURRENT: u32 = NEWEST.format();

@@ -180,6 +180,17 @@ impl Objects<'_> {
         Some(self.overloaded(row, name, self.rivals(row, PG_PROC.named(row.text("proname")))))
     }
 
+    fn user_operator(self, oid: u32, has_types: bool) -> Option<String> {
+        let (def, operator) = self.catalog.operators().find(|(def, _)| def.oid == oid)?;
+        let schema = def.name.schema();
+        let mut name = operator.symbol.clone();
+        if !self.path.iter().any(|searched| searched == schema) {
+            name = format!("{}.{name}", identifier_sql(schema));
+        }
+        let types = self.types(operator.operand_oids(self.catalog));
+        Some(if has_types { format!("{name}({types})") } else { name })
+    }
+
     /// How many of the objects that have the name of one compete with it.
     fn rivals(self, row: Row, named: impl Iterator<Item = Row>) -> usize {
         let is_found = |other: &Row, name| {
@@ -220,6 +231,11 @@ impl Objects<'_> {
             }
             Named::Object(Reg::Proc) => self.function(oid, false),
             Named::Object(Reg::Procedure) => self.function(oid, true),
+            Named::Object(kind @ (Reg::Oper | Reg::Operator))
+                if let Some(name) = self.user_operator(oid, kind == Reg::Operator) =>
+            {
+                Some(name)
+            }
             Named::Object(Reg::Oper) => PG_OPERATOR.get(oid).map(|row| {
                 let symbol = row.text("oprname");
                 self.overloaded(row, symbol.to_owned(), self.rivals(row, PG_OPERATOR.named(symbol)))
@@ -293,8 +309,15 @@ impl Objects<'_> {
         rows.retain(|row| {
             !has_types || types == [row.number::<u32>("oprleft"), row.number("oprright")]
         });
-        match rows.as_slice() {
-            [row] => Ok(row.oid()),
+        let written = match name.rsplit_once('.') {
+            Some((schema, symbol)) => QualifiedName::new(&parts_of_name(schema)?.concat(), symbol),
+            None => QualifiedName::unqualified(name),
+        };
+        let mut defined = self.catalog.visible_operators(&written, self.path);
+        defined.retain(|(_, operator)| !has_types || types == operator.operand_oids(self.catalog));
+        let oids = rows.iter().map(|row| row.oid()).chain(defined.iter().map(|(def, _)| def.oid));
+        match Vec::from_iter(oids).as_slice() {
+            [oid] => Ok(*oid),
             [] => {
                 let message = format!("operator does not exist: {text}");
                 Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message))

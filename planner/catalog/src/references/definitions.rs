@@ -2,8 +2,8 @@
 //!
 //! The patterns name every field, so that a new field does not compile until it is considered here.
 
-use quorate_types::PgType;
 use quorate_types::simple::composite::{RowDef, RowType};
+use quorate_types::{PgType, UserRange};
 
 use super::{Part, Referrer, Target, Text, Visitor};
 use crate::expressions::texts::Role;
@@ -11,6 +11,7 @@ use crate::expressions::{parse, quoted};
 use crate::extensions::Home;
 use crate::ids::ColumnId;
 use crate::indexes::IndexDef;
+use crate::listed::operators::{Cast, Operator};
 use crate::listed::publications::Member;
 use crate::listed::{Listed, ListedDef};
 use crate::partitions::key_sql;
@@ -253,13 +254,24 @@ impl Referrer for TypeDef {
                 }
                 *row = RowType::of(def);
             }
-            TypeKind::Enum(_) => {}
+            TypeKind::Multirange(range) => {
+                let mut ty = range.ty(false);
+                visit(Part::Whole, Target::Type(&mut ty, None));
+                *range = UserRange::in_type(ty).map_or(*range, |(copy, _)| copy);
+            }
+            TypeKind::Enum(_) | TypeKind::Range(_) => {}
         }
     }
 }
 
 fn declared_type(ty: &mut RoutineType, visit: Visitor<'_>) {
     if let RoutineType::Defined { id, is_array: _ } = ty {
+        visit(Part::Whole, Target::Object(id));
+    }
+}
+
+fn support_function(function: &mut SupportFunction, visit: Visitor<'_>) {
+    if let SupportFunction::Routine(id) = function {
         visit(Part::Whole, Target::Object(id));
     }
 }
@@ -279,11 +291,7 @@ impl Referrer for RoutineDef {
             aggregate.as_deref_mut()
         {
             declared_type(state, visit);
-            for function in finish.iter_mut().chain([step]) {
-                if let SupportFunction::Routine(id) = function {
-                    visit(Part::Whole, Target::Object(id));
-                }
-            }
+            finish.iter_mut().chain([step]).for_each(|function| support_function(function, visit));
         }
         for argument in arguments {
             if let Some(sql) = &mut argument.default {
@@ -375,6 +383,16 @@ impl Referrer for ListedDef {
                 publication.schemas.retain_mut(|home| schema(home, part, visit));
             }
             Listed::Extension(home) => _ = schema(home, Part::Whole, visit),
+            Listed::Operator(operator) => {
+                let Operator { operands, function, symbol: _, hints: _ } = &mut **operator;
+                operands.iter_mut().for_each(|ty| declared_type(ty, visit));
+                support_function(function, visit);
+            }
+            Listed::Cast(cast) => {
+                let Cast { types, function, context: _ } = &mut **cast;
+                types.iter_mut().for_each(|ty| declared_type(ty, visit));
+                function.iter_mut().for_each(|function| support_function(function, visit));
+            }
         }
     }
 }

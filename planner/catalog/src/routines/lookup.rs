@@ -199,13 +199,14 @@ pub fn marked_overload(parts: &[String]) -> Option<u32> {
 /// A stored expression as messages show it: without the marks of overloads, and without `public`
 /// before a routine.
 pub fn without_marks(sql: &str) -> String {
-    let Some(mut expr) =
-        sql.contains("\"#").then(|| quorate_syntax::tree::expression(sql).ok()).flatten()
+    let Some(mut expr) = (sql.contains("\"#") || sql.contains("OPERATOR("))
+        .then(|| quorate_syntax::tree::expression(sql).ok())
+        .flatten()
     else {
         return sql.to_owned();
     };
-    quorate_syntax::objects::visit_mut(&mut expr, &mut |_, parts| {
-        if marked_overload(parts).is_some() {
+    quorate_syntax::objects::visit_mut(&mut expr, &mut |kind, parts| {
+        if kind == quorate_syntax::objects::Kind::Operator || marked_overload(parts).is_some() {
             parts.drain(..=usize::from(parts[1] == PUBLIC));
         }
     });

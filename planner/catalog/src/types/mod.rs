@@ -1,4 +1,4 @@
-//! Types that users make: enumerated types, domains and composite types.
+//! Types that users make: enumerated types, domains, composite types and ranges.
 
 pub(crate) mod parts;
 pub mod rows;
@@ -10,7 +10,8 @@ use quorate_types::enums::EnumDef;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::{RowDef, RowType};
-use quorate_types::{EnumType, PgType};
+use quorate_types::simple::user_range::{self, RangeDef};
+use quorate_types::{EnumType, PgType, UserRange};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ObjectId;
@@ -37,6 +38,10 @@ pub enum TypeKind {
     Domain(DomainDef),
     /// `AS (name type, …)`
     Composite(RowType),
+    /// `AS RANGE`
+    Range(UserRange),
+    /// The multiranges of a range type, which come and go with it.
+    Multirange(UserRange),
 }
 
 /// What a domain adds to the type it is made of.
@@ -132,12 +137,37 @@ impl TypeDef {
         Ok(Self { id, name: name.to_owned(), kind: TypeKind::Enum(EnumType::of(def)) })
     }
 
+    /// A type of ranges, and that of its multiranges.
+    pub fn of_ranges(id: ObjectId, def: RangeDef) -> [Self; 2] {
+        let [name, multi_name] = def.names.clone();
+        let range = UserRange::of(RangeDef { oid: id.oid(), ..def });
+        [
+            Self { id, name, kind: TypeKind::Range(range) },
+            Self { id: ObjectId(id.0 + 2), name: multi_name, kind: TypeKind::Multirange(range) },
+        ]
+    }
+
+    /// The type that this one was created with: the range of a multirange, or else itself.
+    pub fn principal(&self) -> ObjectId {
+        match self.kind {
+            TypeKind::Multirange(_) => ObjectId(self.id.0 - 2),
+            _ => self.id,
+        }
+    }
+
+    /// The number of consecutive ids that a principal type takes.
+    pub fn id_count(&self) -> u32 {
+        if matches!(self.kind, TypeKind::Range(_)) { user_range::OIDS } else { 2 }
+    }
+
     /// What its values are kept as.
     pub fn ty(&self) -> PgType {
         match &self.kind {
             TypeKind::Enum(enum_type) => PgType::Enum(*enum_type),
             TypeKind::Domain(domain) => domain.ty,
             TypeKind::Composite(row_type) => row_type.ty(),
+            TypeKind::Range(range) => range.ty(false),
+            TypeKind::Multirange(range) => range.ty(true),
         }
     }
 
@@ -166,7 +196,10 @@ impl TypeDef {
                 let array_oid = array_oid(id);
                 TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..enum_type.def().clone() }))
             }
-            TypeKind::Domain(_) => self.kind.clone(),
+            TypeKind::Domain(_) | TypeKind::Multirange(_) => self.kind.clone(),
+            TypeKind::Range(range) => {
+                TypeKind::Range(UserRange::of(RangeDef { oid: id.oid(), ..range.def().clone() }))
+            }
             TypeKind::Composite(row_type) => {
                 let oids = (id.oid(), array_oid(id));
                 TypeKind::Composite(RowType::of(RowDef { oids, ..RowDef::clone(&row_type.def()) }))
@@ -190,4 +223,12 @@ pub fn cast_target(name: &QualifiedName, names: Names<'_>) -> Option<PgType> {
 pub fn undefined_type(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
         .about(Mention::Name, name.local())
+}
+
+impl crate::CatalogSnapshot {
+    /// The type of ranges or multiranges whose constructor has this name.
+    pub fn range_type(&self, name: &QualifiedName) -> Option<&TypeDef> {
+        let def = self.user_type(name)?;
+        matches!(def.kind, TypeKind::Range(_) | TypeKind::Multirange(_)).then_some(def)
+    }
 }

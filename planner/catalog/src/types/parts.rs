@@ -80,7 +80,9 @@ impl TypeDef {
     pub fn is_in(&self, ty: PgType) -> bool {
         let ty = element_of(ty).unwrap_or(ty);
         let in_fields = |row: RowType| row.types().any(|field| self.is_in(field));
-        ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
+        let is_multirange =
+            matches!(self.kind, TypeKind::Range(range) if ty.oid() == range.ty(true).oid());
+        ty.oid() == self.id.oid() || is_multirange || RowType::in_type(ty).is_some_and(in_fields)
     }
 }
 

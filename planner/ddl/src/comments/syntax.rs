@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 
 use super::Commented;
 use crate::extensions::ExtensionOp;
-use crate::listed::ListedAction;
+use crate::listed::{ListedAction, ListedOp};
 use crate::policies::{PolicyAction, PolicyOp};
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
@@ -38,9 +38,13 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
         }));
     }
     if let Some(kind) = listed::syntax::kind(r) {
-        let name = r.object()?;
+        let signature = listed::syntax::signature(r, kind)?;
         let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
-        return Ok(listed::syntax::on(kind, name, ListedAction::Comment(text)));
+        return Ok(DdlOp::Listed(ListedOp::with_types(
+            kind,
+            vec![signature],
+            ListedAction::Comment(text),
+        )));
     }
     if r.take("policy") {
         let (name, table) = triggers::syntax::named(r)?;

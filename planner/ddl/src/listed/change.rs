@@ -5,12 +5,12 @@ use quorate_catalog::listed::search::built_in_config;
 use quorate_catalog::listed::{Listed, ListedDef, ListedKind};
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::roles::On;
+use quorate_catalog::routines::RoutineType;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::names::QualifiedName;
 
-use super::{ListedAction, ListedOp, search};
+use super::{ListedAction, ListedOp, operators, search};
 use crate::grants::change::give;
 
 pub(super) fn missing(kind: &str, name: &str) -> SqlError {
@@ -19,7 +19,10 @@ pub(super) fn missing(kind: &str, name: &str) -> SqlError {
 
 /// The notice about something that cannot be dropped because it is missing, or else the error.
 pub(super) fn skipped(kind: &str, name: &str, if_exists: bool) -> SqlResult<SqlError> {
-    let error = missing(kind, name);
+    skipping(missing(kind, name), if_exists)
+}
+
+fn skipping(error: SqlError, if_exists: bool) -> SqlResult<SqlError> {
     let message = format!("{}, skipping", error.message);
     if if_exists { Ok(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)) } else { Err(error) }
 }
@@ -66,12 +69,61 @@ pub(crate) fn check_new_owner(
 }
 
 impl ListedOp {
-    fn find<'c>(
+    /// The types after the name at a place.
+    pub(super) fn types_at(
+        &self,
+        catalog: &CatalogSnapshot,
+        place: usize,
+    ) -> SqlResult<Vec<RoutineType>> {
+        self.types[place].iter().map(|ty| ty.resolve(catalog)).collect()
+    }
+
+    /// The error for the name at a place, which no object has.
+    fn missing_at(&self, catalog: &CatalogSnapshot, place: usize) -> SqlError {
+        let name = self.names[place].local();
+        let shown = || self.types_at(catalog, place).map(|types| operators::shown(&types, catalog));
+        let error = match self.kind {
+            ListedKind::Operator => shown().map(|mut types| {
+                types.insert(types.len() - 1, name.to_owned());
+                SqlError::new(
+                    SqlState::UNDEFINED_FUNCTION,
+                    format!("operator does not exist: {}", types.join(" ")),
+                )
+            }),
+            ListedKind::Cast => shown().map(|types| {
+                SqlError::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("cast from type {} does not exist", types.join(" to type ")),
+                )
+            }),
+            kind => Ok(missing(kind.words(), name)),
+        };
+        error.unwrap_or_else(|of_type| of_type)
+    }
+
+    /// The object of the name at a place.
+    pub(super) fn find<'c>(
         &self,
         catalog: &'c CatalogSnapshot,
-        name: &QualifiedName,
+        place: usize,
     ) -> SqlResult<Option<&'c ListedDef>> {
+        let name = &self.names[place];
+        let has_types = |types: &[RoutineType]| {
+            self.types_at(catalog, place).is_ok_and(|wanted| wanted == types)
+        };
         let is_built_in = match self.kind {
+            ListedKind::Operator => {
+                let mut all = catalog.visible_operators(name, &self.path).into_iter();
+                return Ok(all
+                    .find(|(_, operator)| has_types(&operator.operands))
+                    .map(|(def, _)| def));
+            }
+            ListedKind::Cast => {
+                return Ok(catalog
+                    .casts()
+                    .find(|(_, cast)| has_types(&cast.types))
+                    .map(|(def, _)| def));
+            }
             ListedKind::Configuration => built_in_config(name).is_some(),
             ListedKind::Dictionary => catalog
                 .dictionary_name(name, &self.path)
@@ -93,7 +145,16 @@ impl ListedOp {
         id: ObjectId,
         body: Listed,
     ) -> SqlResult<ListedDef> {
-        let name = self.names[0].clone();
+        let name = match &body {
+            Listed::Operator(operator) if self.find(catalog, 0)?.is_some() => {
+                let message = format!("operator {} already exists", operator.symbol);
+                return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
+            }
+            Listed::Operator(_) | Listed::Cast(_) => {
+                catalog.stored_name(self.kind, &self.names[0], &self.types_at(catalog, 0)?)?
+            }
+            _ => self.names[0].clone(),
+        };
         if is_temporary(name.schema()) {
             return Err(SqlError::unsupported(format_args!("a temporary {}", self.kind.words())));
         }
@@ -113,8 +174,7 @@ impl ListedOp {
 
     fn alter(&self, catalog: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<ListedDef> {
         let name = &self.names[0];
-        let old =
-            self.find(catalog, name)?.ok_or_else(|| missing(self.kind.words(), name.local()))?;
+        let old = self.find(catalog, 0)?.ok_or_else(|| self.missing_at(catalog, 0))?;
         let mut new = old.clone();
         match (&self.action, &mut new.body) {
             (ListedAction::Remap(types, how), Listed::Configuration(mapping)) => {
@@ -172,18 +232,24 @@ impl ListedOp {
             ListedAction::CreateEventTrigger(new) => {
                 self.create(catalog, id, new.definition(catalog)?)?
             }
+            ListedAction::CreateOperator(new) => {
+                let operands = self.types_at(catalog, 0)?;
+                self.create(catalog, id, new.definition(self.names[0].local(), operands, catalog)?)?
+            }
+            ListedAction::CreateCast(new) => {
+                let types = self.types_at(catalog, 0)?;
+                self.create(catalog, id, new.definition([types[0], types[1]], catalog)?)?
+            }
             ListedAction::Publish(new) if self.creates() => {
                 self.create(catalog, id, new.applied(catalog, None, self.names[0].local())?)?
             }
             ListedAction::Drop { if_exists, .. } => {
-                for name in &self.names {
-                    match self.find(catalog, name)? {
+                for place in 0..self.names.len() {
+                    match self.find(catalog, place)? {
                         Some(def) => remove(def, change),
-                        None => change.notices.push(skipped(
-                            self.kind.words(),
-                            name.local(),
-                            *if_exists,
-                        )?),
+                        None => change
+                            .notices
+                            .push(skipping(self.missing_at(catalog, place), *if_exists)?),
                     }
                 }
                 return Ok(());

@@ -1,8 +1,10 @@
-//! Statements on listed objects: configurations and dictionaries of text search, event triggers
-//! and publications. Those on extensions are in [`crate::extensions`].
+//! Statements on listed objects: configurations and dictionaries of text search, event triggers,
+//! publications, operators and casts. Those on extensions are in [`crate::extensions`].
 
 pub(crate) mod change;
 mod events;
+pub(crate) mod operator_syntax;
+mod operators;
 mod publication_syntax;
 pub(crate) mod publications;
 mod rights;
@@ -11,6 +13,7 @@ pub mod syntax;
 
 use quorate_catalog::listed::ListedKind;
 use quorate_catalog::names::{Names, Path};
+use quorate_catalog::routines::lookup::WrittenType;
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::triggers::Enabled;
 use quorate_types::error::SqlResult;
@@ -48,6 +51,10 @@ pub enum ListedAction {
     SetOptions(Options),
     /// `CREATE EVENT TRIGGER`
     CreateEventTrigger(Box<events::NewEventTrigger>),
+    /// `CREATE OPERATOR`
+    CreateOperator(Box<operators::NewOperator>),
+    /// `CREATE CAST`
+    CreateCast(Box<operators::NewCast>),
     /// `ENABLE` and `DISABLE` of an event trigger
     Switch(Enabled),
     /// `CREATE PUBLICATION`, or a change of what one publishes.
@@ -88,6 +95,8 @@ pub struct ListedOp {
     pub kind: ListedKind,
     /// The objects' names. Only `DROP` has several.
     pub names: Vec<QualifiedName>,
+    /// The types that follow each name of an operator or a cast.
+    types: Vec<Vec<WrittenType>>,
     /// What is done.
     pub action: ListedAction,
     /// The search path, once the names are resolved.
@@ -99,13 +108,24 @@ impl ListedOp {
         if !kind.has_schema() {
             names.iter_mut().for_each(|name| *name = QualifiedName::new(PG_CATALOG, name.local()));
         }
-        Self { kind, names, action, path: Path::default() }
+        Self { kind, names, types: Vec::new(), action, path: Path::default() }
+    }
+
+    /// A statement on operators or casts.
+    pub(crate) fn with_types(
+        kind: ListedKind,
+        signatures: Vec<operator_syntax::Signature>,
+        action: ListedAction,
+    ) -> Self {
+        let (names, types) = signatures.into_iter().unzip();
+        Self { types, ..Self::new(kind, names, action) }
     }
 
     fn creates(&self) -> bool {
         use ListedAction::{CreateConfiguration, CreateDictionary, CreateEventTrigger};
         match &self.action {
             CreateConfiguration(_) | CreateDictionary(..) | CreateEventTrigger(_) => true,
+            ListedAction::CreateOperator(_) | ListedAction::CreateCast(_) => true,
             ListedAction::Publish(change) => change.verb == publications::Verb::Create,
             _ => false,
         }
@@ -113,11 +133,18 @@ impl ListedOp {
 
     pub(crate) fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
         self.path = names.path().into();
+        self.types.iter_mut().flatten().try_for_each(|ty| ty.resolve_names(names))?;
+        let function = match &mut self.action {
+            ListedAction::CreateOperator(new) => Some(&mut new.function),
+            ListedAction::CreateCast(new) => new.function.as_mut(),
+            _ => None,
+        };
+        function.into_iter().try_for_each(|name| name.resolve_names(names, false))?;
         if let ListedAction::CreateEventTrigger(new) = &mut self.action {
             new.function.resolve_names(names, false)?;
         } else if let ListedAction::Publish(change) = &mut self.action {
             change.resolve_names(names)?;
-        } else if self.creates() {
+        } else if self.creates() && self.kind.has_schema() {
             self.names[0] = names.created(&self.names[0])?;
         }
         Ok(())
@@ -143,6 +170,8 @@ impl ListedOp {
                 ["CREATE PUBLICATION", "ALTER PUBLICATION", "DROP PUBLICATION"]
             }
             ListedKind::Extension => ["CREATE EXTENSION", "ALTER EXTENSION", "DROP EXTENSION"],
+            ListedKind::Operator => ["CREATE OPERATOR", "ALTER OPERATOR", "DROP OPERATOR"],
+            ListedKind::Cast => ["CREATE CAST", "ALTER CAST", "DROP CAST"],
         };
         match self.action {
             _ if self.creates() => create,

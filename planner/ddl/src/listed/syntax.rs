@@ -6,19 +6,36 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
-use super::{ListedAction, ListedOp, Options, Remapping, events, publication_syntax};
+use super::{
+    ListedAction, ListedOp, Options, Remapping, events, operator_syntax, publication_syntax,
+};
 use crate::roles;
 use crate::statement::DdlOp;
 
 /// Takes the words that name a kind.
 pub(crate) fn kind(r: &mut Reader<'_>) -> Option<ListedKind> {
+    let is_next = |at: usize, word| quorate_syntax::tokens::is_word(r.tokens.get(r.at + at), word);
+    if is_next(0, "operator") && (is_next(1, "class") || is_next(1, "family")) {
+        return None;
+    }
     let mut kinds = ListedKind::ALL.into_iter().filter(|kind| *kind != ListedKind::Extension);
     kinds.find(|kind| r.take_all(&Vec::from_iter(kind.words().split(' '))))
 }
 
 /// A statement on one object.
-pub(crate) fn on(kind: ListedKind, name: QualifiedName, action: ListedAction) -> DdlOp {
+fn on(kind: ListedKind, name: QualifiedName, action: ListedAction) -> DdlOp {
     DdlOp::Listed(ListedOp::new(kind, vec![name], action))
+}
+
+/// Reads the name of an object, with the types of an operator or a cast.
+pub(crate) fn signature(
+    r: &mut Reader<'_>,
+    kind: ListedKind,
+) -> SqlResult<operator_syntax::Signature> {
+    match kind {
+        ListedKind::Operator | ListedKind::Cast => operator_syntax::signature(r, kind),
+        _ => Ok((r.object()?, Vec::new())),
+    }
 }
 
 pub(super) fn expect(r: &mut Reader<'_>, word: &str) -> SqlResult<()> {
@@ -107,6 +124,9 @@ fn remap(r: &mut Reader<'_>) -> SqlResult<ListedAction> {
 /// The statement after its first word; `None` if it is about something else.
 pub fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let Some(kind) = kind(r).filter(|_| first != "refresh") else { return Ok(None) };
+    if matches!(kind, ListedKind::Operator | ListedKind::Cast) {
+        return Ok(Some(DdlOp::Listed(operator_syntax::statement(first, kind, r)?)));
+    }
     if first == "drop" {
         let (names, DropOptions { if_exists, cascade }) = r.dropped()?;
         let action = ListedAction::Drop { if_exists, cascade };
@@ -130,7 +150,7 @@ pub fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         }
         (_, ListedKind::Configuration) => remap(r)?,
         (_, ListedKind::Dictionary) => ListedAction::SetOptions(dictionary_options(r)?),
-        (_, ListedKind::Extension) => return Ok(None),
+        (_, ListedKind::Extension | ListedKind::Operator | ListedKind::Cast) => return Ok(None),
     };
     r.end().map(|()| Some(on(kind, name, action)))
 }

@@ -251,7 +251,9 @@ fn rename(
         return Err(SqlError::unsupported("renaming a schema that has collations"));
     }
     if catalog.listed().any(|def| is_inside(&def.name)) {
-        return Err(SqlError::unsupported("renaming a schema that has text search objects"));
+        return Err(SqlError::unsupported(
+            "renaming a schema that has operators or text search objects",
+        ));
     }
     for view in catalog.views().filter(|view| is_inside(&view.name)) {
         let name = view.name.with_schema(to);

@@ -34,6 +34,12 @@ pub(crate) fn alter(
     let mut def = TypeDef::clone(before);
     match (alteration, &mut def.kind) {
         _ if is_domain && before.domain().is_none() => return wrong("a domain"),
+        (
+            TypeAlteration::Rename(_) | TypeAlteration::SetSchema(_),
+            TypeKind::Range(_) | TypeKind::Multirange(_),
+        ) => {
+            return Err(SqlError::unsupported("renaming or moving a range type"));
+        }
         (TypeAlteration::Rename(to), _) => rename(&mut def, name.with_local(&short_name(to))),
         (TypeAlteration::SetSchema(to), _) => {
             rename(&mut def, names::moved_name(catalog, name, to)?);
@@ -72,7 +78,7 @@ fn rename(def: &mut TypeDef, name: QualifiedName) {
         TypeKind::Composite(row_type) => {
             *row_type = RowType::of(RowDef { name, ..RowDef::clone(&row_type.def()) })
         }
-        TypeKind::Domain(_) => {}
+        TypeKind::Domain(_) | TypeKind::Range(_) | TypeKind::Multirange(_) => {}
     }
 }
 

@@ -14,6 +14,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::simple::composite::RowDef;
 use quorate_types::simple::composite::RowType;
+use quorate_types::simple::user_range;
 
 use super::{DropMode, NewKind, TypeOp};
 use crate::messages::shortened;
@@ -31,8 +32,9 @@ impl TypeOp {
         match self {
             Self::Create { name, kind } => {
                 let id = ObjectId(ids()).unmarked();
-                // The next id is that of its arrays.
-                ids();
+                // The next id is that of its arrays. Those of multiranges follow.
+                let count = if matches!(kind, NewKind::Range(_)) { user_range::OIDS } else { 2 };
+                (1..count).for_each(|_| _ = ids());
                 create(catalog, name, kind, id, change)
             }
             Self::Alter { name, alteration, domain } => {
@@ -50,7 +52,12 @@ pub(crate) fn drop_types(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let id_of = |name: &QualifiedName| catalog.user_type(name).map(|def| def.id);
-    drop_each(catalog, names, id_of, change, |left, name, change| drop(left, name, mode, change))
+    let goes_with_another = |name: &QualifiedName| {
+        let def = catalog.user_type(name).filter(|def| def.principal() != def.id);
+        def.is_some_and(|def| names.iter().any(|other| id_of(other) == Some(def.principal())))
+    };
+    let names = Vec::from_iter(names.iter().filter(|name| !goes_with_another(name)).cloned());
+    drop_each(catalog, &names, id_of, change, |left, name, change| drop(left, name, mode, change))
 }
 
 /// Drops types or collations, the newest first. `drop_one` gets the catalog that is left.
@@ -93,6 +100,7 @@ pub(crate) fn create(
     taken(catalog, &name)?;
     let def = match kind {
         NewKind::Enum(labels) => TypeDef::of_labels(id, &name, labels)?,
+        NewKind::Range(range) => return range.create(catalog, (id, name), change),
         NewKind::Composite(fields) => TypeDef::of_fields(id, &name, resolved(catalog, fields)?),
         NewKind::Domain { ty, nullable, default, checks } => {
             let collation = ty.bytewise_collation();
@@ -171,6 +179,12 @@ fn drop(
     if mode.domain && !matches!(def.kind, TypeKind::Domain(_)) {
         let message = format!("\"{name}\" is not a domain");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    if def.principal() != def.id {
+        let range = catalog.described(def.principal());
+        let message = format!("cannot drop type {name} because {range} requires it");
+        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_hint(format!("You can drop {range} instead.")));
     }
     ColumnBasis::Type(def).drop(catalog, mode.cascade, change)
 }
@@ -273,6 +287,10 @@ fn uses_of(
     }
     for other in catalog.types().filter(|other| basis.is_part_of(other)) {
         match other.kind {
+            TypeKind::Multirange(_) => {
+                change.writes.push(WriteOp::delete(codec::type_key(other.id)));
+                continue;
+            }
             TypeKind::Domain(_) => change.writes.push(WriteOp::delete(codec::type_key(other.id))),
             _ if cascade => return Err(SqlError::unsupported("CASCADE to a composite type")),
             _ => {}

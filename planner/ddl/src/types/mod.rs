@@ -1,8 +1,9 @@
-//! Enumerated types, composite types and domains: `CREATE`, `ALTER` and `DROP`.
+//! Enumerated types, composite types, ranges and domains: `CREATE`, `ALTER` and `DROP`.
 
 pub(crate) mod alter;
 pub(crate) mod bind;
 pub(crate) mod change;
+mod ranges;
 pub(crate) mod reshaping;
 mod rights;
 pub mod syntax;
@@ -22,6 +23,8 @@ pub enum NewKind {
 
     /// A composite type with these fields.
     Composite(Vec<(String, NewType)>),
+    /// A type of ranges, with that of its multiranges.
+    Range(ranges::NewRange),
     /// A domain.
     Domain {
         /// The base type.
@@ -124,6 +127,9 @@ impl TypeOp {
         let (name, types) = match self {
             Self::Create { name, kind: NewKind::Enum(_) } => (Name::New(name), Vec::new()),
             Self::Create { name, kind: NewKind::Domain { ty, .. } } => (Name::New(name), vec![ty]),
+            Self::Create { name, kind: NewKind::Range(range) } => {
+                (Name::New(name), vec![&mut range.subtype])
+            }
             Self::Create { name, kind: NewKind::Composite(fields) } => {
                 (Name::New(name), fields.iter_mut().map(|(_, ty)| ty).collect())
             }

@@ -12,6 +12,7 @@ impl Needs<'_> {
                 self.creates(name);
                 match kind {
                     NewKind::Enum(_) => {}
+                    NewKind::Range(range) => self.uses(&range.subtype),
                     NewKind::Composite(fields) => fields.iter().for_each(|(_, ty)| self.uses(ty)),
                     NewKind::Domain { ty, .. } => self.uses(ty),
                 }

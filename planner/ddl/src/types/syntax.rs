@@ -120,15 +120,24 @@ fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<
             });
             fields.collect::<SqlResult<_>>().map(NewKind::Composite)
         }
-        _ => Err(SqlError::unsupported("a type other than an enum, a domain or a composite type")),
+        _ => Err(SqlError::unsupported("a base type or a shell type")
+            .with_hint("Use a domain, a composite type, an enum or a range.")),
     }
 }
 
-/// The statement after `ALTER` or `DROP`; `None` if it is another one.
+/// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is another one.
 pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let domain = r.take("domain");
-    if verb == "create" || !(domain || r.take("type")) {
+    if !(domain || r.take("type")) {
         return Ok(None);
+    }
+    if verb == "create" {
+        let Some(name) = r.object().ok().filter(|_| !domain) else { return Ok(None) };
+        if !(r.take_all(&["as", "range"]) && r.take_token(&Token::LParen)) {
+            return Ok(None);
+        }
+        let kind = NewKind::Range(super::ranges::options(r)?);
+        return Ok(Some(DdlOp::Type(TypeOp::Create { name, kind })));
     }
     if verb == "drop" {
         let (names, DropOptions { if_exists, cascade }) = r.dropped()?;

@@ -12,6 +12,7 @@ use crate::call::{Arg, Resolved};
 use crate::cast::{Context, allowed, is_text};
 use crate::json::{self};
 use crate::names;
+use crate::ranges;
 use crate::registry::{REGISTRY, Signature};
 use crate::resolve::common::{Choice, choose, common_type};
 
@@ -35,8 +36,15 @@ const CASTS: &[&str] = &[
 
 /// The types of a call of one of our functions, operators included.
 pub fn function(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
+    let has_simple = args.iter().any(|arg| matches!(arg.ty, PgType::Simple(_)));
+    if has_simple
+        && let Some(resolved) =
+            ranges::resolve_for_user(name, args, !names::operator_symbol(name).is_empty())
+    {
+        return Ok(resolved);
+    }
     // `Simple` types define their own operators.
-    if args.iter().any(|arg| matches!(arg.ty, PgType::Simple(_)))
+    if has_simple
         && let Choice::One(_) =
             choose(args, !names::operator_symbol(name).is_empty(), REGISTRY.overloads(name))
     {

@@ -158,7 +158,9 @@ impl Scheme {
             (PgType::Jsonb, Some("jsonb_path_ops")) => Self::JsonPaths,
             (PgType::Array(_), None | Some("array_ops" | "gin__int_ops")) => Self::Elements,
             (PgType::Simple(Simple::TsVector), None | Some("tsvector_ops")) => Self::Lexemes,
-            (PgType::Simple(Simple::Range(_) | Simple::Multirange(_)), _) => Self::Ranges,
+            (PgType::Simple(Simple::Range(of) | Simple::Multirange(of)), _) => {
+                ranges::has_coordinates(of.ty()).then_some(Self::Ranges)?
+            }
             (PgType::Simple(Simple::Hstore), _) => Self::Pairs,
             (PgType::Simple(Simple::Ltree), _) => Self::Path,
             // Such types have operators that terms cannot answer, as `<<` of addresses.

@@ -14,12 +14,22 @@ use crate::ranges::subtype_of;
 /// Each class is for widths with so many more bits than the one before.
 const CLASS_BITS: u32 = 4;
 
+/// Whether bounds of a type have a [`coordinate`].
+pub(super) fn has_coordinates(ty: PgType) -> bool {
+    use PgType::{Date, Time, Timestamp, TimestampTz};
+    ty.is_number() || matches!(ty, Date | Time | Timestamp | TimestampTz)
+}
+
 /// A number that never decreases as a bound grows.
 fn coordinate(bound: &Datum<'_>, ty: PgType) -> SqlResult<u64> {
     if let (Datum::Int(number), false) = (bound, matches!(ty, PgType::Numeric(_))) {
         return Ok(number.cast_unsigned() ^ 1 << 63);
     }
-    let number = exact(bound, ty)?.to_f64();
+    let number = match *bound {
+        Datum::Float4(number) => number.into(),
+        Datum::Float8(number) => number,
+        _ => exact(bound, ty)?.to_f64(),
+    };
     // The sum makes a negative zero positive. NaN is greater than every number.
     let bits = if number.is_nan() { f64::INFINITY } else { number + 0.0 }.to_bits();
     Ok(if bits >> 63 == 1 { !bits } else { bits | 1 << 63 })

@@ -8,6 +8,7 @@ use super::Printer;
 use super::calls::only_argument;
 use crate::keywords::VALUE_FUNCTIONS;
 use crate::names::folded;
+use crate::operators::is_no_operand;
 use crate::print::{ToSql, literal};
 use crate::spelling::SYMMETRIC;
 
@@ -162,6 +163,10 @@ impl Printer {
                 let is_not = *op == UnaryOperator::Not;
                 self.operand(operand, if is_not { Binding::Not } else { Binding::Whole });
             }
+            Expr::BinaryOp { left, op, right } if is_no_operand(left) => {
+                self.push(&format!("{} ", symbol(op)));
+                self.tight(right);
+            }
             Expr::BinaryOp { left, op, right } => self.binary(binding(expr), left, op, right),
             Expr::Case { operand, conditions, else_result, .. } => {
                 self.case(operand.as_deref(), conditions, else_result.as_deref());
@@ -230,7 +235,10 @@ impl Printer {
         let link = |out: &mut Self, side: &Expr, least| match side {
             // A chain of AND or OR is one list, and a long chain of anything needs no brackets.
             Expr::BinaryOp { left, op: inner, right }
-                if inner == op && least <= held && (is_logical || out.depth > 48) =>
+                if inner == op
+                    && !is_no_operand(left)
+                    && least <= held
+                    && (is_logical || out.depth > 48) =>
             {
                 out.binary(held, left, op, right);
             }

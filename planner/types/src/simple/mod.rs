@@ -18,6 +18,7 @@ pub mod row_id;
 pub mod search;
 pub mod system;
 pub mod transactions;
+pub mod user_range;
 pub mod vector;
 pub mod zoned_time;
 
@@ -495,6 +496,8 @@ impl Simple {
         }
         match self.with_length(None) {
             Self::Row(row_type) => row_type.record(),
+            Self::Range(Subtype::User(range)) => range.record(false),
+            Self::Multirange(Subtype::User(range)) => range.record(true),
             ty => RECORDS.iter().find(|record| record.ty == ty).expect("each type has its record"),
         }
     }

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
 use super::parts::{self, Reader};
+use super::user_range::UserRange;
 use crate::PgType;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
@@ -22,10 +23,12 @@ pub enum Subtype {
     Timestamp,
     TimestampTz,
     Date,
+    /// That of a type which a user has made. Its values are never discrete.
+    User(UserRange),
 }
 
 impl Subtype {
-    /// All subtypes.
+    /// The built-in subtypes.
     pub const ALL: [Self; 6] =
         [Self::Int4, Self::Int8, Self::Numeric, Self::Timestamp, Self::TimestampTz, Self::Date];
 
@@ -38,6 +41,7 @@ impl Subtype {
             Self::Timestamp => PgType::Timestamp,
             Self::TimestampTz => PgType::TimestampTz,
             Self::Date => PgType::Date,
+            Self::User(range) => range.def().subtype,
         }
     }
 

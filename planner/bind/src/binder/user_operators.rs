@@ -1,0 +1,233 @@
+//! The operators and casts of users.
+//!
+//! No operator of a user takes types that a built-in one of its symbol takes, so the two never
+//! compete. A stored text names its operators, and has the function of a cast in its place, so a
+//! later `CREATE` or `DROP` cannot change its meaning.
+
+use quorate_catalog::ObjectId;
+use quorate_catalog::built_in::{PG_OPERATOR, Row};
+use quorate_catalog::listed::ListedDef;
+use quorate_catalog::listed::operators::{Cast, Operator};
+use quorate_catalog::roles::Rights;
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::routines::RoutineType;
+use quorate_catalog::routines::aggregates::SupportFunction;
+use quorate_functions::cast::Context;
+use quorate_functions::registry::Overload;
+use quorate_functions::resolve::common::{Choice, choose};
+use quorate_functions::resolve::undefined_operator;
+use quorate_syntax::objects::parts_of_operator;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
+use sqlparser::ast::BinaryOperator;
+
+use super::access::Access;
+use super::overloads::{Arguments, chosen};
+use super::precedence::takes;
+use super::{Binder, error};
+use crate::tree::Expr;
+
+/// The operators that a written one may stand for.
+pub(super) type Candidates<'c> = Vec<(&'c ListedDef, &'c Operator)>;
+
+/// Whether a built-in operator takes values of these types. An unknown one fits every type.
+pub fn has_operator(symbol: &str, operands: &[PgType]) -> bool {
+    let fits = |row: Row| {
+        let sides = ["oprleft", "oprright"].map(|side| row.number::<u32>(side));
+        let sides = Vec::from_iter(sides.into_iter().filter(|oid| *oid != 0));
+        sides.len() == operands.len() && sides.iter().zip(operands).all(|(to, ty)| takes(*to, *ty))
+    };
+    PG_OPERATOR.named(symbol).any(fits)
+}
+
+fn positional(values: &[Expr]) -> Arguments {
+    Arguments { positional: values.to_vec(), named: Vec::new(), is_variadic: false }
+}
+
+fn is_unresolved(error: &SqlError) -> bool {
+    [SqlState::UNDEFINED_FUNCTION, SqlState::AMBIGUOUS_FUNCTION].contains(&error.sqlstate)
+}
+
+impl<'a> Binder<'a> {
+    /// Whether the text that is bound may mean objects which it does not name. A subscription casts
+    /// from text to read its values.
+    fn looks_up(&self) -> bool {
+        !self.reader.is_resolved && !self.purpose.replicates
+    }
+
+    /// The operators of a symbol along the search path.
+    pub(super) fn operators_named(&self, symbol: &str) -> Candidates<'a> {
+        let catalog = self.context.catalog;
+        if !self.looks_up() || catalog.operators().next().is_none() {
+            return Vec::new();
+        }
+        catalog.visible_operators(&QualifiedName::unqualified(symbol), &self.reader.path)
+    }
+
+    /// The operators that a binary or prefix operator may stand for.
+    pub(super) fn operators_of(&self, op: &BinaryOperator, symbol: &str) -> Candidates<'a> {
+        let catalog = self.context.catalog;
+        let BinaryOperator::PGCustomBinaryOperator(written) = op else {
+            return self.operators_named(symbol);
+        };
+        match &parts_of_operator(written)[..] {
+            [symbol] => self.operators_named(symbol),
+            [schema, symbol] if self.looks_up() => {
+                catalog.visible_operators(&QualifiedName::new(schema, symbol), &[])
+            }
+            parts => Vec::from_iter(catalog.stored_operator(parts)),
+        }
+    }
+
+    /// The types to which an operator converts these operands, if it can take them.
+    fn wanted_by(&self, operator: &Operator, operands: &[Expr]) -> Option<Vec<PgType>> {
+        let catalog = self.context.catalog;
+        match &operator.function {
+            SupportFunction::Routine(id) if operator.operands.len() == operands.len() => {
+                let def = catalog.routine_by_id(*id)?;
+                Some(chosen(&[def], ("", &positional(operands)), catalog).ok()??.wanted)
+            }
+            _ => operator.operands.iter().map(|ty| ty.values(catalog).ok()?).collect(),
+        }
+    }
+
+    /// The call of a user's operator, or else what `built_in` makes of the operands.
+    pub(super) fn operation(
+        &mut self,
+        candidates: &Candidates<'a>,
+        operands: Vec<Expr>,
+        built_in: impl Fn(&mut Self, Vec<Expr>) -> SqlResult<Expr>,
+    ) -> SqlResult<Expr> {
+        self.with_implicit_casts(operands, |binder, operands| {
+            let mut overloads: Vec<(Overload, &(&ListedDef, &Operator))> = Vec::new();
+            for candidate in candidates {
+                let wanted = binder.wanted_by(candidate.1, &operands);
+                let is_new =
+                    |args: &Vec<PgType>| overloads.iter().all(|(known, _)| known.args != *args);
+                let overload =
+                    wanted.filter(is_new).map(|args| Overload { args, ret: PgType::Unknown });
+                overloads.extend(overload.map(|overload| (overload, candidate)));
+            }
+            let args =
+                Vec::from_iter(operands.iter().filter(|_| !overloads.is_empty()).map(Expr::as_arg));
+            let Choice::One(best) =
+                choose(&args, true, overloads.iter().map(|(overload, _)| overload))
+            else {
+                return built_in(binder, operands);
+            };
+            let is_exact = operands
+                .iter()
+                .map(|value| value.ty.without_modifier())
+                .eq(best.args.iter().copied());
+            let found = overloads.iter().find(|(overload, _)| overload == best);
+            let (def, operator) = found.ok_or_else(|| SqlError::internal("a lost operator"))?.1;
+            match (!is_exact).then(|| built_in(binder, operands.clone())) {
+                Some(Err(error)) if is_unresolved(&error) => {}
+                Some(result) => return result,
+                None => {}
+            }
+            binder.require_name(def.id.oid());
+            binder.used_operator = Some(def.id);
+            binder.call_behind(&operator.function, &operator.operands, operands)
+        })
+    }
+
+    /// A prefix operator that only a user can have made.
+    pub(super) fn prefix_operation(
+        &mut self,
+        op: &BinaryOperator,
+        symbol: &str,
+        operand: Expr,
+    ) -> SqlResult<Expr> {
+        self.operation(&self.operators_of(op, symbol), vec![operand], |_, operands| {
+            Err(undefined_operator(symbol, &[operands[0].as_arg()]))
+        })
+    }
+
+    /// Calls the function of an operator or a cast. Its user must be allowed to execute it.
+    fn call_behind(
+        &mut self,
+        function: &SupportFunction,
+        types: &[RoutineType],
+        values: Vec<Expr>,
+    ) -> SqlResult<Expr> {
+        let catalog = self.context.catalog;
+        let id: ObjectId = match function {
+            SupportFunction::Routine(id) => *id,
+            SupportFunction::BuiltIn(name) => {
+                let converted = |(value, ty): (Expr, &RoutineType)| {
+                    self.convert(value, ty.values(catalog)?.unwrap_or(PgType::Unknown), false)
+                };
+                let values: Vec<Expr> =
+                    values.into_iter().zip(types).map(converted).collect::<SqlResult<_>>()?;
+                self.require_implied(name, &values, None);
+                return self.named_call(name, values);
+            }
+        };
+        let written = positional(&values);
+        let def = catalog.routine_by_id(id).ok_or_else(|| SqlError::internal("a lost function"))?;
+        let Some(found) = chosen(&[def], (def.name.local(), &written), catalog)? else {
+            let message = format!("function {} does not exist", written.shown(def.name.local()));
+            return error(SqlState::UNDEFINED_FUNCTION, message);
+        };
+        self.check_converted(def)?;
+        let need = Need::of(id, Rights::EXECUTE, None);
+        self.accesses.push(Access { need, is_needed: true, through: None });
+        let (call, args) = self.with_inputs(&found, &written, None)?;
+        Ok(self.inlined_call(&call, &args).unwrap_or_else(|| self.invocation(call, args)))
+    }
+
+    /// The casts of users that apply to a value in a context.
+    fn casts_of(&self, value: &Expr, context: Context) -> impl Iterator<Item = &'a Cast> + use<'a> {
+        let source = self.looks_up().then_some(value.ty);
+        let all = self.context.catalog.casts().map(|(_, cast)| cast);
+        all.filter(move |cast| {
+            cast.applies_in(context)
+                && source.is_some_and(|ty| RoutineType::of(ty.uncollated()) == cast.types[0])
+        })
+    }
+
+    /// The cast of a user that converts a value to a type.
+    pub(super) fn user_cast(&self, value: &Expr, to: PgType, context: Context) -> Option<&'a Cast> {
+        self.casts_of(value, context).find(|cast| RoutineType::of(to.uncollated()) == cast.types[1])
+    }
+
+    /// Converts a value to the target of a cast, without a modifier.
+    pub(super) fn apply_cast(&mut self, cast: &Cast, value: Expr) -> SqlResult<Expr> {
+        let to = cast.types[1].values(self.context.catalog)?.unwrap_or(PgType::Text);
+        let value = match &cast.function {
+            Some(function) => self.call_behind(function, &cast.types[..1], vec![value])?,
+            None => self.cast(value, PgType::Text)?,
+        };
+        self.convert(value, to, true)
+    }
+
+    /// Binds a call. If nothing takes its values, tries each implicit cast of one of them.
+    pub(super) fn with_implicit_casts(
+        &mut self,
+        values: Vec<Expr>,
+        bind: impl Fn(&mut Self, Vec<Expr>) -> SqlResult<Expr>,
+    ) -> SqlResult<Expr> {
+        let of_value =
+            |(place, value)| self.casts_of(value, Context::Implicit).map(move |cast| (place, cast));
+        let casts = Vec::from_iter(values.iter().enumerate().flat_map(of_value));
+        if casts.is_empty() {
+            return bind(self, values);
+        }
+        let first = bind(self, values.clone());
+        if !first.as_ref().is_err_and(is_unresolved) {
+            return first;
+        }
+        for (place, cast) in casts {
+            let accesses = self.accesses.len();
+            let mut converted = values.clone();
+            converted[place] = self.apply_cast(cast, values[place].clone())?;
+            match bind(self, converted) {
+                Err(error) if is_unresolved(&error) => self.accesses.truncate(accesses),
+                result => return result,
+            }
+        }
+        first
+    }
+}
