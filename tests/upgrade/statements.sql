@@ -331,3 +331,6 @@ CREATE TYPE floatrange AS RANGE (SUBTYPE = float8)
 
 -- format 43: UserOperators
 CREATE OPERATOR === (LEFTARG = int, RIGHTARG = int, FUNCTION = int4eq)
+
+-- format 43: Xml
+CREATE TABLE marked_up (body xml)

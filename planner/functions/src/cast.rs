@@ -214,7 +214,9 @@ pub fn to_string(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
         (Datum::Bytes(_), PgType::Char(_)) => {
             return Ok(string(value)?.trim_end_matches(' ').to_owned());
         }
-        (Datum::Bytes(_), ty) if ty.is_string() || ty == PgType::Unknown => {
+        (Datum::Bytes(_), ty)
+            if ty.is_string() || [PgType::Unknown, crate::xml::XML].contains(&ty) =>
+        {
             return Ok(string(value)?.to_owned());
         }
         _ => {}

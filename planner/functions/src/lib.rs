@@ -38,6 +38,7 @@ pub mod terms;
 pub mod text;
 pub mod time;
 pub mod transactions;
+pub mod xml;
 
 pub use quorate_vectors as vectors;
 
@@ -87,4 +88,5 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     inquiries::define,
     transactions::define,
     replication::define,
+    xml::define,
 ];

@@ -10,7 +10,7 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use crate::operators::{NO_OPERAND, is_operator};
-use crate::standard_json;
+use crate::{standard_json, standard_xml};
 
 /// PostgreSQL's dialect. With any expression as the name of an argument (`json_object('a': 1)`),
 /// sqlparser reads each argument of a call twice, the arguments within it four
@@ -245,7 +245,9 @@ impl Dialect for Postgres {
         if let Some(operation) = prefixed(parser) {
             return Some(operation);
         }
-        if let Some(construct) = standard_json::construct(parser) {
+        if let Some(construct) =
+            standard_json::construct(parser).or_else(|| standard_xml::construct(parser))
+        {
             return Some(construct);
         }
         let Token::Word(word) = &parser.peek_token_ref().token else { return None };
@@ -270,7 +272,7 @@ impl Dialect for Postgres {
         let is_text =
             |at| matches!(parser.peek_nth_token_ref(at).token, Token::SingleQuotedString(_));
         let is_literal = match word.keyword {
-            Keyword::NoKeyword | Keyword::NAME => is_text(1),
+            Keyword::NoKeyword | Keyword::NAME | Keyword::XML => is_text(1),
             // `interval(3) '1 s'`
             Keyword::INTERVAL => parser.peek_nth_token_ref(1).token == Token::LParen && is_text(4),
             _ => false,
@@ -307,7 +309,9 @@ impl Dialect for Postgres {
             parser.advance_token();
             return Some(Ok(Expr::IsNull(Box::new(expr.clone()))));
         }
-        if let Some(test) = standard_json::predicate(parser, expr) {
+        if let Some(test) =
+            standard_json::predicate(parser, expr).or_else(|| standard_xml::predicate(parser, expr))
+        {
             return Some(Ok(test));
         }
         parser.parse_keyword(Keyword::COLLATE).then(|| {

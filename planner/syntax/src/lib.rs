@@ -44,6 +44,7 @@ pub mod reader;
 pub mod regroup;
 pub mod spelling;
 pub mod standard_json;
+pub mod standard_xml;
 pub mod table_modes;
 mod templates;
 pub mod tokens;

@@ -40,7 +40,7 @@ pub fn binary<'a>(bytes: &'a [u8], ty: PgType, recode: Recode<'_>) -> SqlResult<
         // The byte that some begin with is the same in all encodings.
         (PgType::Json | PgType::Jsonb | PgType::Enum(_) | PgType::Unknown, _)
         | (PgType::Simple(Simple::Citext | Simple::JsonPath | Simple::RefCursor), _)
-        | (PgType::Simple(Simple::Ltree | Simple::Lquery), _) => Some(recode(bytes)?),
+        | (PgType::Simple(Simple::Ltree | Simple::Lquery | Simple::Xml), _) => Some(recode(bytes)?),
         _ if ty.uncollated().is_string() => Some(recode(bytes)?),
         _ => None,
     };

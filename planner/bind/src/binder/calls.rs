@@ -118,13 +118,14 @@ pub(super) fn returns_set(name: &str) -> bool {
 
 /// Whether a built-in function of this name can be called, at least with some types.
 pub fn has_function(name: &str) -> bool {
-    const OF_THE_BINDER: [&str; 6] = [
+    const OF_THE_BINDER: [&str; 7] = [
         "pg_get_catalog_foreign_keys",
         "timeofday",
         "pg_get_keywords",
         "pg_partition_tree",
         "pg_show_all_settings",
         "set_limit",
+        "xml_is_well_formed",
     ];
     !REGISTRY.named(name).is_empty()
         || returns_set(name)
@@ -419,6 +420,10 @@ impl Binder<'_> {
                 args[0] = self.cast(args[0].clone(), PgType::RegClass)?;
                 self.call(name, args)
             }
+            ("pg_standard_xmlelement" | "pg_standard_xmlforest", _) => {
+                self.xml_constructor(name, args)
+            }
+            ("xml_is_well_formed", [_]) => self.is_well_formed(args),
             ("ts_lexize", [_, _]) => self.lexize(args),
             ("current_schemas", [_]) => self.current_schemas(args.remove(0)),
             ("format_type", [_, _]) if !self.reader.is_fixed => {

@@ -53,6 +53,7 @@ mod search;
 mod select;
 mod sharing;
 mod standard_json;
+mod standard_xml;
 mod stored;
 mod strictness;
 mod table_functions;

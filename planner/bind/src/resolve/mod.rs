@@ -131,8 +131,8 @@ impl<'a> Resolver<'a> {
     pub fn query(&self, sql: &str, known: &Reads, names: &[String]) -> SqlResult<ResolvedQuery> {
         let mut query = tree::query(sql)?;
         let mut length = sql.len();
-        if sql.to_ascii_lowercase().contains("json_") {
-            // The tokens that spell SQL/JSON share one place, and notes need one for each.
+        if ["json_", "xml"].iter().any(|word| sql.to_ascii_lowercase().contains(word)) {
+            // The tokens that spell SQL/JSON and SQL/XML share one place, and notes need one for each.
             let spelled = query.to_sql();
             query = tree::query(&spelled)?;
             length = spelled.len();

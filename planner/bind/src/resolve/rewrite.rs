@@ -37,7 +37,7 @@ pub(super) enum Detail {
 }
 
 /// Functions that take literals without giving them a type.
-const TAKES_ANY: [&str; 7] = [
+const TAKES_ANY: [&str; 9] = [
     // The marks of a `CYCLE` clause.
     "mark",
     "concat",
@@ -46,6 +46,8 @@ const TAKES_ANY: [&str; 7] = [
     "jsonb_build_object",
     "json_build_array",
     "jsonb_build_array",
+    "pg_catalog.pg_standard_xmlelement",
+    "pg_catalog.pg_standard_xmlforest",
 ];
 
 pub(super) struct Rewriter<'r> {

@@ -116,6 +116,7 @@ impl Needs<'_> {
                 Feature::CatalogTypes
             }
             Simple::Xid8 | Simple::Snapshot | Simple::TxidSnapshot => Feature::TransactionIds,
+            Simple::Xml => Feature::Xml,
             // No definition can store it.
             Simple::Tid => return,
         };

@@ -116,6 +116,7 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::Xid8
         | Simple::Snapshot
         | Simple::TxidSnapshot
+        | Simple::Xml
         | Simple::Tid => Ok(None),
     }
 }

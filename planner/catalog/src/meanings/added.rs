@@ -99,6 +99,13 @@ const NAMES: &[(Feature, &str)] = &[
     (Feature::OrderedChanges, "like_escape"),
     (Feature::ScheduledSql, "pg_check_schedule"),
     (Feature::UserRanges, "pg_user_range"),
+    (
+        Feature::Xml,
+        "pg_is_document pg_standard_xmlelement pg_standard_xmlforest pg_standard_xmlparse \
+         pg_standard_xmlpi pg_standard_xmlroot pg_standard_xmlserialize pg_xml_binary \
+         xml_is_well_formed xml_is_well_formed_content xml_is_well_formed_document xmlagg \
+         xmlcomment xmlconcat xmlconcat2 xmlexists xpath xpath_exists",
+    ),
 ];
 
 /// The feature that came with a built-in name; `None` for an older name, or one that is not built

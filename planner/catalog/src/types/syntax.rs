@@ -195,8 +195,7 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     if let Some(found) = found.filter(|_| !is_defined()) {
         return Ok(found);
     }
-    const KNOWN: [&str; 7] =
-        ["serial", "bigserial", "smallserial", "serial4", "serial8", "xml", "point"];
+    const KNOWN: [&str; 6] = ["serial", "bigserial", "smallserial", "serial4", "serial8", "point"];
     if KNOWN.contains(&last.as_str()) {
         return Err(SqlError::unsupported(format_args!("the type {last}")));
     }

@@ -1,4 +1,4 @@
-//! Aggregates that keep all values: `string_agg`, `array_agg` and those that build JSON.
+//! Aggregates that keep all values: `string_agg`, `array_agg` and those that build JSON or XML.
 
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -110,6 +110,7 @@ impl Accumulator for Listed {
     fn result(&self) -> SqlResult<Datum<'static>> {
         let text = match (self.ret, self.types.as_slice()) {
             _ if !self.has_rows => return Ok(Datum::Null),
+            (crate::xml::XML, _) => return crate::xml::concatenated(&self.values),
             (PgType::Array(_), [ty]) => return array_of_values(self.values.clone(), *ty, self.ret),
             (_, [ty]) => self.json_array(*ty)?,
             (_, [key, value]) => self.json_object(*key, *value)?,

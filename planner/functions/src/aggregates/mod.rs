@@ -22,6 +22,7 @@ use crate::call::{Arg, Resolved};
 use crate::cast::is_text;
 use crate::ranges::subtype_of;
 use crate::resolve::{not_unique, undefined_function};
+use crate::xml::XML;
 
 /// The state of one aggregate over one group.
 pub trait Accumulator: Debug + Send + Sync {
@@ -48,7 +49,7 @@ const STRICT_NAMES: &str = "json_agg_strict jsonb_agg_strict json_object_agg_str
     jsonb_object_agg_strict json_object_agg_unique jsonb_object_agg_unique \
     json_object_agg_unique_strict jsonb_object_agg_unique_strict";
 
-const NAMES: [&str; 20] = [
+const NAMES: [&str; 21] = [
     "any_value",
     "array_agg",
     "avg",
@@ -69,6 +70,7 @@ const NAMES: [&str; 20] = [
     "range_intersect_agg",
     "string_agg",
     "sum",
+    "xmlagg",
 ];
 
 /// The names of all built-in aggregates.
@@ -84,7 +86,7 @@ pub fn named(name: &str) -> Option<&'static str> {
 
 /// Whether an aggregate makes one value of all its rows, in their order.
 pub fn collects(name: &str) -> bool {
-    name.contains("_agg")
+    name.contains("_agg") || name == "xmlagg"
 }
 
 /// Whether a name is that of an aggregate.
@@ -147,6 +149,7 @@ fn of_one(name: &str, ty: PgType) -> SqlResult<Option<(PgType, PgType)>> {
         ("sum" | "avg", _) if Precision::of(ty).is_some() => (bare, bare),
         ("array_agg", PgType::Array(_)) => (bare, bare),
         ("array_agg", _) => (bare, array_of(bare)?),
+        ("xmlagg", XML | Unknown) => (XML, XML),
         ("json_agg", _) => (known, PgType::Json),
         ("jsonb_agg", _) => (known, PgType::Jsonb),
         ("min" | "max", _) => return Ok(extreme_type(ty).map(|ty| (ty, ty))),

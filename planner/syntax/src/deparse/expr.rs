@@ -141,7 +141,7 @@ impl Printer {
     }
 
     fn bare(&mut self, expr: &Expr) {
-        if self.standard_json(expr).is_some() {
+        if self.standard_json(expr).or_else(|| self.standard_xml(expr)).is_some() {
             return;
         }
         match expr {

@@ -23,7 +23,7 @@ fn without_implied_cast(expr: &Expr) -> &Expr {
     }
 }
 
-fn constant(expr: &Expr) -> Option<&Value> {
+pub(super) fn constant(expr: &Expr) -> Option<&Value> {
     if let Expr::Value(value) = uncast(expr) { Some(&value.value) } else { None }
 }
 

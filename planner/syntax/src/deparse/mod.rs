@@ -9,6 +9,7 @@ mod expr;
 mod from;
 mod json;
 mod query;
+mod xml;
 
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType};
 

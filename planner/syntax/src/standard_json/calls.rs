@@ -50,7 +50,11 @@ fn cast(value: Expr, data_type: &DataType) -> Expr {
     Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None }
 }
 
-fn function(name: Vec<Ident>, args: Vec<Expr>, order: Vec<ast::OrderByExpr>) -> ast::Function {
+pub(crate) fn function(
+    name: Vec<Ident>,
+    args: Vec<Expr>,
+    order: Vec<ast::OrderByExpr>,
+) -> ast::Function {
     let args = args.into_iter().map(|arg| ast::FunctionArg::Unnamed(arg.into())).collect();
     let clauses =
         Vec::from_iter((!order.is_empty()).then_some(FunctionArgumentClause::OrderBy(order)));

@@ -14,7 +14,7 @@ pub(crate) mod table;
 
 use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 
-pub(crate) use self::calls::{construct, predicate};
+pub(crate) use self::calls::{construct, function, predicate};
 use crate::names::folded;
 
 /// The name and the arguments of a call of a function in `pg_catalog`, with that schema.
@@ -36,6 +36,12 @@ pub(crate) fn built_in_call(expr: &Expr) -> Option<(String, Vec<&Expr>)> {
 /// Whether the cast of an expression stands for the `RETURNING` of a construct that makes a text.
 pub fn is_constructor(expr: &Expr) -> bool {
     built_in_call(expr).is_some_and(|(name, _)| {
-        matches!(&*name, "pg_standard_json_array" | "pg_standard_json_object" | "json_serialize")
+        matches!(
+            &*name,
+            "pg_standard_json_array"
+                | "pg_standard_json_object"
+                | "json_serialize"
+                | "pg_standard_xmlserialize"
+        )
     })
 }

@@ -20,6 +20,7 @@ pub mod system;
 pub mod transactions;
 pub mod user_range;
 pub mod vector;
+pub mod xml;
 pub mod zoned_time;
 
 use serde::{Deserialize, Serialize};
@@ -97,6 +98,8 @@ pub enum Simple {
     TxidSnapshot,
     /// `halfvec(n)`
     HalfVec(Option<u32>),
+    /// `xml`
+    Xml,
     /// `tid`: a version of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
@@ -443,6 +446,7 @@ pub const RECORDS: &[Record] = &[
     transactions::XID8,
     transactions::SNAPSHOT,
     transactions::TXID_SNAPSHOT,
+    xml::XML,
 ];
 
 const BITS: Io = Io::Own(Functions {

@@ -1,0 +1,345 @@
+//! `xml`: a document or a fragment, kept as the text that was given.
+//!
+//! The parser reads no file and no address, and it limits how far entities expand.
+
+use std::fmt::Write as _;
+
+use uppsala::{Document, NodeId, NodeKind, Parser, XPathEvaluator, XPathValue};
+
+use super::{Functions, Io, Kind, Order, Record, Simple};
+use crate::error::{SqlError, SqlResult, SqlState};
+use crate::{text, watchdog};
+
+/// How deep elements may be nested. libxml2 has the same limit.
+const DEPTH_MAX: u32 = 256;
+/// The bytes that the entities of a document may expand to.
+const EXPANSION_MAX: usize = 1 << 20;
+/// The bytes of an XPath expression. The library recurses through a chain of operators.
+const PATH_BYTES_MAX: usize = 10_000;
+/// The nodes that an XPath expression may visit. It cannot be cancelled meanwhile.
+const VISITS_MAX: usize = 20_000_000;
+/// The stack that is enough for those limits.
+const STACK_BYTES: usize = 16 << 20;
+
+const SPACES: [char; 4] = [' ', '\t', '\r', '\n'];
+
+pub(super) const XML: Record = Record {
+    ty: Simple::Xml,
+    name: "xml",
+    array: "_xml",
+    sql_names: ("xml", "xml[]"),
+    oids: (142, 143),
+    length: -1,
+    kind: Kind::Own,
+    order: Order::None,
+    io: Io::Own(Functions {
+        parse,
+        write,
+        receive: |bytes| parse(std::str::from_utf8(bytes).ok()?).ok(),
+        send: write,
+    }),
+};
+
+/// What `<?xml …?>` says.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Declaration<'t> {
+    /// `version`
+    pub version: Option<&'t str>,
+    /// `standalone`
+    pub standalone: Option<bool>,
+}
+
+/// Takes `name="value"` off a declaration.
+fn take_attribute<'t>(rest: &mut &'t str, name: &str) -> Option<&'t str> {
+    let after = rest.strip_prefix(SPACES)?.trim_start_matches(SPACES).strip_prefix(name)?;
+    let quoted = after.trim_start_matches(SPACES).strip_prefix('=')?.trim_start_matches(SPACES);
+    let quote = quoted.chars().next().filter(|first| matches!(first, '"' | '\''))?;
+    let (value, after) = quoted[1..].split_once(quote)?;
+    *rest = after;
+    Some(value)
+}
+
+impl<'t> Declaration<'t> {
+    /// The declaration of a text and what follows it; `None` if it is malformed.
+    pub fn split(text: &'t str) -> Option<(Self, &'t str)> {
+        let is_name = |next: char| next.is_alphanumeric() || "-_.:".contains(next);
+        let Some(mut rest) = text.strip_prefix("<?xml").filter(|rest| !rest.starts_with(is_name))
+        else {
+            return Some((Self::default(), text));
+        };
+        let version = Some(take_attribute(&mut rest, "version")?);
+        take_attribute(&mut rest, "encoding");
+        let standalone = match take_attribute(&mut rest, "standalone") {
+            Some(word @ ("yes" | "no")) => Some(word == "yes"),
+            Some(_) => return None,
+            None => None,
+        };
+        Some((Self { version, standalone }, rest.trim_start_matches(SPACES).strip_prefix("?>")?))
+    }
+
+    /// The same for a stored value.
+    pub fn of(text: &'t str) -> (Self, &'t str) {
+        Self::split(text).unwrap_or((Self::default(), text))
+    }
+
+    /// The declaration as it is written. One that says only what is usual is left out.
+    pub fn written(self) -> String {
+        let version = self.version.unwrap_or("1.0");
+        let standalone = match self.standalone {
+            None if version == "1.0" => return String::new(),
+            None => "",
+            Some(true) => " standalone=\"yes\"",
+            Some(false) => " standalone=\"no\"",
+        };
+        format!("<?xml version=\"{version}\"{standalone}?>")
+    }
+}
+
+fn parser(knows_namespaces: bool) -> Parser {
+    Parser::with_namespace_aware(knows_namespaces)
+        .with_max_depth(DEPTH_MAX + 1)
+        .with_max_entity_expansion(EXPANSION_MAX)
+}
+
+/// Whether only comments and processing instructions precede a `DOCTYPE`.
+fn has_doctype(mut rest: &str) -> bool {
+    loop {
+        rest = rest.trim_start_matches(SPACES);
+        let end = match () {
+            () if rest.starts_with("<!--") => "-->",
+            () if rest.starts_with("<?") => "?>",
+            () => return rest.starts_with("<!DOCTYPE"),
+        };
+        rest = rest.split_once(end).map_or("", |(_, after)| after);
+    }
+}
+
+/// Checks that a text is a document, or else content: what an element may contain.
+///
+/// # Errors
+/// `2200M`, `2200N`
+pub fn check(text: &str, is_document: bool) -> SqlResult<()> {
+    let invalid = |detail: String| {
+        match is_document {
+            true => SqlError::new(SqlState::INVALID_XML_DOCUMENT, "invalid XML document"),
+            false => SqlError::new(SqlState::INVALID_XML_CONTENT, "invalid XML content"),
+        }
+        .with_detail(detail)
+    };
+    watchdog::progress(text.len());
+    let (_, body) = Declaration::split(text.trim_start_matches('\u{feff}'))
+        .ok_or_else(|| invalid("The XML declaration is malformed.".into()))?;
+    // A second declaration must not pass for the first.
+    let whole = match is_document || has_doctype(body) {
+        true => format!(" {body}"),
+        false => format!("<content>{body}</content>"),
+    };
+    let parse = || parser(false).parse(&whole).map(drop);
+    stacker::maybe_grow(1 << 20, STACK_BYTES, parse).map_err(|error| invalid(error.to_string()))
+}
+
+fn parse(text: &str) -> SqlResult<Vec<u8>> {
+    check(text, false).map(|()| text.into())
+}
+
+fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
+    let text = std::str::from_utf8(bytes).map_err(|_| super::damaged(Simple::Xml))?;
+    let (declaration, body) = Declaration::of(text);
+    let declaration = declaration.written();
+    let body = body.strip_prefix('\n').filter(|_| declaration.is_empty()).unwrap_or(body);
+    out.extend(declaration.bytes().chain(body.bytes()));
+    Ok(())
+}
+
+/// A text as the content of an element.
+pub fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('\r', "&#x0d;")
+}
+
+/// A text as the value of an attribute.
+pub fn escaped_attribute(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '&' => out.push_str("&amp;"),
+            '<' => out.push_str("&lt;"),
+            '>' => out.push_str("&gt;"),
+            '"' => out.push_str("&quot;"),
+            '\t' | '\n' | '\r' => _ = write!(out, "&#{};", u32::from(letter)),
+            _ if letter.is_ascii() => out.push(letter),
+            _ => _ = write!(out, "&#x{:X};", u32::from(letter)),
+        }
+    }
+    out
+}
+
+/// An element with the declarations of the namespaces that it inherits and uses.
+fn standalone_element(document: &Document<'_>, node: NodeId) -> String {
+    let mut inherited: Vec<(String, String)> = Vec::new();
+    for id in [node].into_iter().chain(document.descendants(node)) {
+        let Some(element) = document.element(id) else { continue };
+        let attributes = element.attributes.iter().map(|attribute| &attribute.name);
+        for name in [&element.name].into_iter().chain(attributes) {
+            let Some(uri) = &name.namespace_uri else { continue };
+            let prefix = name.prefix.as_deref().unwrap_or("");
+            let declares = |id| {
+                let all = document.element(id).map_or(&[][..], |of| &of.namespace_declarations);
+                all.iter().any(|(declared, _)| declared == prefix)
+            };
+            let mut inside =
+                std::iter::successors(Some(id), |id| document.parent(*id).filter(|_| *id != node));
+            if prefix != "xml" && inherited.iter().all(|of| of.0 != prefix) && !inside.any(declares)
+            {
+                inherited.push((prefix.to_owned(), uri.to_string()));
+            }
+        }
+    }
+    let mut out = String::new();
+    write_node(document, node, &inherited, &mut out);
+    out
+}
+
+/// Appends a node as libxml2 writes it.
+fn write_node(
+    document: &Document<'_>,
+    node: NodeId,
+    inherited: &[(String, String)],
+    out: &mut String,
+) {
+    let children = |out: &mut String| {
+        document.children_iter(node).for_each(|child| write_node(document, child, &[], out));
+    };
+    watchdog::step();
+    match document.node_kind(node) {
+        Some(NodeKind::Element(element)) => {
+            let name = element.name.prefixed_name();
+            _ = write!(out, "<{name}");
+            let declared = element.namespace_declarations.iter().map(|(a, b)| (&**a, &**b));
+            for (prefix, uri) in declared.chain(inherited.iter().map(|(a, b)| (&**a, &**b))) {
+                let colon = if prefix.is_empty() { "" } else { ":" };
+                _ = write!(out, " xmlns{colon}{prefix}=\"{}\"", escaped_attribute(uri));
+            }
+            for attribute in &element.attributes {
+                let value = escaped_attribute(&attribute.value);
+                _ = write!(out, " {}=\"{value}\"", attribute.name.prefixed_name());
+            }
+            if document.first_child(node).is_none() {
+                return out.push_str("/>");
+            }
+            out.push('>');
+            children(out);
+            _ = write!(out, "</{name}>");
+        }
+        Some(NodeKind::Text(text)) => out.push_str(&escaped(text).replace("&#x0d;", "&#13;")),
+        Some(NodeKind::CData(text)) => _ = write!(out, "<![CDATA[{text}]]>"),
+        Some(NodeKind::Comment(text)) => _ = write!(out, "<!--{text}-->"),
+        Some(NodeKind::ProcessingInstruction(instruction)) => {
+            let data = instruction.data.as_ref().map(|data| format!(" {data}"));
+            _ = write!(out, "<?{}{}?>", instruction.target, data.unwrap_or_default());
+        }
+        Some(NodeKind::Document) => {
+            out.push_str("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
+            for child in document.children_iter(node) {
+                write_node(document, child, &[], out);
+                out.push('\n');
+            }
+        }
+        _ => {}
+    }
+}
+
+fn texts_of(value: XPathValue, document: &Document<'_>) -> Vec<String> {
+    let of_node = |node: NodeId| match document.node_kind(node) {
+        Some(NodeKind::Element(_)) => standalone_element(document, node),
+        Some(NodeKind::Text(_) | NodeKind::Attribute(..)) => {
+            escaped(&XPathValue::NodeSet(vec![node]).to_string_value(document))
+        }
+        _ => {
+            let mut out = String::new();
+            write_node(document, node, &[], &mut out);
+            out
+        }
+    };
+    match value {
+        XPathValue::NodeSet(nodes) => nodes.into_iter().map(of_node).collect(),
+        XPathValue::Boolean(truth) => vec![truth.to_string()],
+        XPathValue::Number(number) => {
+            let mut digits = Vec::new();
+            text::write_float8(number, &mut digits);
+            vec![String::from_utf8_lossy(&digits).into_owned()]
+        }
+        XPathValue::String(text) => vec![escaped(&text)],
+    }
+}
+
+/// The values that an XPath expression finds in a document. A namespace is a prefix and its URI.
+///
+/// # Errors
+/// `2200M` for what is no document, `22000` for the expression.
+pub fn select(path: &str, text: &str, namespaces: &[[&str; 2]]) -> SqlResult<Vec<String>> {
+    if path.is_empty() {
+        return Err(SqlError::new(SqlState::DATA_EXCEPTION, "empty XPath expression"));
+    } else if path.len() > PATH_BYTES_MAX {
+        let message = format!("an XPath expression has at most {PATH_BYTES_MAX} bytes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    let mut evaluator = XPathEvaluator::new().with_max_node_visits(VISITS_MAX);
+    namespaces.iter().for_each(|[prefix, uri]| evaluator.add_namespace(*prefix, *uri));
+    watchdog::progress(text.len());
+    stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, move || {
+        let mut document = parser(true).parse(Declaration::of(text).1).map_err(|error| {
+            SqlError::new(SqlState::INVALID_XML_DOCUMENT, "could not parse XML document")
+                .with_detail(error.to_string())
+        })?;
+        document.prepare_xpath();
+        let value = evaluator.evaluate(&document, document.root(), path).map_err(|error| {
+            SqlError::new(SqlState::DATA_EXCEPTION, "invalid XPath expression")
+                .with_detail(error.to_string())
+        })?;
+        Ok(texts_of(value, &document))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn an_external_entity_is_not_loaded() {
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        let text = format!("<!DOCTYPE a [<!ENTITY e SYSTEM \"{file}\">]><a>&e;</a>");
+        let found = select("string(/a)", &text, &[]).unwrap_or_default();
+        assert!(!found.concat().contains("package"), "{found:?}");
+    }
+
+    #[test]
+    fn entities_and_nesting_are_bounded() {
+        let entity = |n: u32| format!("<!ENTITY e{n} \"{}\">", format!("&e{};", n - 1).repeat(10));
+        let entities = String::from_iter((1..10).map(entity));
+        let laughs = format!("<!DOCTYPE a [<!ENTITY e0 \"ha\">{entities}]><a>&e9;</a>");
+        assert!(check(&laughs, false).is_err());
+        assert!(select("/a", &laughs, &[]).is_err());
+        let nested = |depth| "<a>".repeat(depth) + &"</a>".repeat(depth);
+        assert!(check(&nested(256), false).is_ok());
+        assert!(check(&nested(100_000), false).is_err());
+        assert_eq!(select(&["1"; 4_999].join("+"), "<a/>", &[]).unwrap(), ["4999"]);
+    }
+
+    proptest! {
+        #[test]
+        fn what_is_written_reads_again(
+            text in r#"(<\?xml version="1.[01]"\?>)?(<a>|</a>|<b c="é"/>|</content>|<!--|-->|&lt;|&|\n|x){0,6}"#,
+        ) {
+            if let Ok(bytes) = parse(&text) {
+                let mut written = Vec::new();
+                write(&bytes, &mut written).unwrap();
+                prop_assert!(parse(std::str::from_utf8(&written).unwrap()).is_ok());
+                for part in select("//node()", &text, &[]).unwrap_or_default() {
+                    prop_assert!(check(&part, false).is_ok(), "{}", part);
+                }
+            }
+        }
+    }
+}
