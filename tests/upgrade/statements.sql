@@ -334,3 +334,6 @@ CREATE OPERATOR === (LEFTARG = int, RIGHTARG = int, FUNCTION = int4eq)
 
 -- format 43: Xml
 CREATE TABLE marked_up (body xml)
+
+-- format 43: Geometry
+CREATE TABLE drawn (place point)

@@ -64,6 +64,7 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
             (Simple::Bit(_), Simple::VarBit(_)) | (Simple::VarBit(_), Simple::Bit(_)) => Implicit,
             (Simple::Range(a), Simple::Multirange(b)) if a == b => Explicit,
             (Simple::Row(a), Simple::Row(b)) => return allowed_for_rows(a, b),
+            (Simple::Figure(a), Simple::Figure(b)) => return crate::geometry::cast_context(a, b),
             (Simple::Reg(Reg::Proc | Reg::Procedure), Simple::Reg(Reg::Proc | Reg::Procedure))
             | (Simple::Reg(Reg::Oper | Reg::Operator), Simple::Reg(Reg::Oper | Reg::Operator)) => {
                 Implicit
@@ -294,6 +295,9 @@ pub fn convert(
         }
         (PgType::Simple(Simple::Row(from)), PgType::Simple(Simple::Row(to))) => {
             convert_row(value.bytes()?, from, to, explicit)?.into()
+        }
+        (PgType::Simple(Simple::Figure(_)), PgType::Simple(Simple::Figure(_))) => {
+            crate::geometry::cast(value, from, to)?
         }
         (PgType::Simple(from), PgType::Simple(to)) => between(value, from, to)?,
 

@@ -16,6 +16,7 @@ pub mod cast;
 mod enumerated;
 pub mod extensions;
 pub mod fixed;
+pub mod geometry;
 mod hashes;
 pub mod inquiries;
 pub mod json;
@@ -38,6 +39,7 @@ pub mod terms;
 pub mod text;
 pub mod time;
 pub mod transactions;
+mod typed;
 pub mod xml;
 
 pub use quorate_vectors as vectors;
@@ -89,4 +91,5 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     transactions::define,
     replication::define,
     xml::define,
+    geometry::define,
 ];

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use crate::element::Element;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
+use crate::simple::geometry::Figure;
 use crate::value::{value_bytes, value_from};
 use crate::watchdog::Reported as _;
 use crate::{PgType, binary, text, watchdog};
@@ -210,7 +211,7 @@ impl PgArray {
         out.push(b'{');
         for i in (0..self.dimensions[level].0).reported() {
             if i > 0 {
-                out.push(b',');
+                out.push(delimiter(element));
             }
             if level + 1 < self.dimensions.len() {
                 self.write_level(level + 1, at, element, out)?;
@@ -218,7 +219,7 @@ impl PgArray {
             }
             match &self.items[*at] {
                 Datum::Null => out.extend_from_slice(b"NULL"),
-                item => write_item(&text_of(item, element)?, out),
+                item => write_item(&text_of(item, element)?, delimiter(element), out),
             }
             *at += 1;
         }
@@ -317,9 +318,14 @@ pub fn text_of(item: &Datum<'_>, element: PgType) -> SqlResult<String> {
     text::to_text(item, element)?.ok_or_else(corrupt)
 }
 
+/// What stands between the elements in the text of an array. A `box` has commas outside brackets.
+fn delimiter(element: PgType) -> u8 {
+    if Figure::in_type(element) == Some(Figure::Box) { b';' } else { b',' }
+}
+
 /// An element's text, in quotes if it could be read as something else.
-fn write_item(text: &str, out: &mut Vec<u8>) {
-    let special = |b: u8| matches!(b, b'{' | b'}' | b',' | b'"' | b'\\') || is_space(b);
+fn write_item(text: &str, delimiter: u8, out: &mut Vec<u8>) {
+    let special = |b: u8| matches!(b, b'{' | b'}' | b'"' | b'\\') || b == delimiter || is_space(b);
     if !text.is_empty() && !text.eq_ignore_ascii_case("null") && !text.bytes().any(special) {
         out.extend_from_slice(text.as_bytes());
         return;
@@ -433,7 +439,7 @@ impl Reader<'_> {
                     items.push(self.item()?);
                 }
                 count += 1;
-                if self.take(',') {
+                if self.take(delimiter(self.element).into()) {
                     continue;
                 }
                 if self.take('}') {
@@ -469,7 +475,9 @@ impl Reader<'_> {
                 }
                 Some((at, '"')) if quoted => break at + 1,
                 Some((_, '"')) => return Err(self.malformed("Incorrectly quoted array element.")),
-                Some((at, ',' | '}')) if !quoted => break at,
+                Some((at, c)) if !quoted && [delimiter(self.element).into(), '}'].contains(&c) => {
+                    break at;
+                }
                 Some((_, '{')) if !quoted => {
                     return Err(self.malformed("Unexpected \"{\" character."));
                 }

@@ -24,6 +24,7 @@ use quorate_types::{Moment, PgType, Simple};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::casts::is_assignable;
+use super::catalog_operators::has_listed_operators;
 use super::collations::plain_array;
 use super::expr::name_parts;
 use super::literals::unknown;
@@ -369,6 +370,15 @@ impl Binder<'_> {
                     && let Ok(value) = super::expr::field(row.clone(), name) =>
             {
                 Ok(value)
+            }
+            (_, [value])
+                if (value.ty == PgType::Unknown
+                    || value.ty.is_string()
+                    || value.ty.typname() == name)
+                    && let Some(ty) =
+                        PgType::by_name(name).filter(|ty| has_listed_operators(*ty)) =>
+            {
+                self.cast(args.remove(0), ty)
             }
             (_, [_])
                 if REGISTRY.named(name).is_empty()

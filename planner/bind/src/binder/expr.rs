@@ -7,6 +7,7 @@ use quorate_syntax::names::folded;
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::simple::geometry::Figure;
 use quorate_types::text::from_text;
 use quorate_types::{PgType, RowType, watchdog};
 use sqlparser::ast::{self, AccessExpr, Subscript};
@@ -327,6 +328,15 @@ impl Binder<'_> {
         {
             let key = self.expr(index)?;
             return self.call("pg_json_get", vec![value, key]);
+        }
+        if let (Some(figure), [AccessExpr::Subscript(Subscript::Index { index })]) =
+            (Figure::in_type(value.ty), steps)
+            && matches!(figure, Figure::Point | Figure::Line | Figure::Box | Figure::Segment)
+        {
+            let place = self
+                .expr(index)
+                .and_then(|place| self.argument(place, PgType::Int4, "a subscript"))?;
+            return self.call(quorate_functions::geometry::SUBSCRIPT, vec![value, place]);
         }
         let is_array = element_of(value.ty).is_some();
         if !is_array && !matches!(value.ty, PgType::Jsonb | PgType::Name) {

@@ -16,6 +16,7 @@ mod aggregates;
 mod built_in_rights;
 mod calls;
 mod casts;
+mod catalog_operators;
 mod collations;
 mod converted;
 mod derivation;

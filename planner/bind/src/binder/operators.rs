@@ -67,7 +67,8 @@ impl Written<'_> {
     }
 
     fn is_built_in_for(&self, operands: [PgType; 2]) -> bool {
-        self.candidates.is_empty() || super::has_operator(&self.symbol, &operands)
+        !operands.into_iter().any(super::catalog_operators::has_listed_operators)
+            && (self.candidates.is_empty() || super::has_operator(&self.symbol, &operands))
     }
 }
 
@@ -130,6 +131,11 @@ impl<'a> Binder<'a> {
     }
 
     fn prefix_operator(&mut self, op: UnaryOperator, mut operand: Expr) -> SqlResult<Expr> {
+        if matches!(operand.ty, PgType::Simple(_) | PgType::Array(_))
+            && self.is_listed_operator(&op.to_string(), &[&operand])
+        {
+            return self.listed_operator(&op.to_string(), vec![operand]);
+        }
         let name = match op {
             UnaryOperator::Minus => "pg_neg",
             UnaryOperator::Plus => "pg_plus",
@@ -203,6 +209,9 @@ impl<'a> Binder<'a> {
 
     /// A binary operator, by its symbol.
     pub(super) fn operator(&mut self, symbol: &str, left: Expr, right: Expr) -> SqlResult<Expr> {
+        if self.is_listed_operator(symbol, &[&left, &right]) {
+            return self.listed_operator(symbol, vec![left, right]);
+        }
         if let Some(op) = comparison(symbol) {
             self.needed_collation([&left, &right], "string comparison")?;
             return self.compare(op, left, right);

@@ -133,15 +133,18 @@ impl<'a> Binder<'a> {
         })
     }
 
-    /// A prefix operator that only a user can have made.
+    /// A prefix operator that sqlparser has no node for.
     pub(super) fn prefix_operation(
         &mut self,
         op: &BinaryOperator,
         symbol: &str,
         operand: Expr,
     ) -> SqlResult<Expr> {
-        self.operation(&self.operators_of(op, symbol), vec![operand], |_, operands| {
-            Err(undefined_operator(symbol, &[operands[0].as_arg()]))
+        self.operation(&self.operators_of(op, symbol), vec![operand], |binder, operands| {
+            match binder.is_listed_operator(symbol, &[&operands[0]]) {
+                true => binder.listed_operator(symbol, operands),
+                false => Err(undefined_operator(symbol, &[operands[0].as_arg()])),
+            }
         })
     }
 

@@ -117,6 +117,7 @@ impl Needs<'_> {
             }
             Simple::Xid8 | Simple::Snapshot | Simple::TxidSnapshot => Feature::TransactionIds,
             Simple::Xml => Feature::Xml,
+            Simple::Figure(_) => Feature::Geometry,
             // No definition can store it.
             Simple::Tid => return,
         };

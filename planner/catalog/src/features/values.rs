@@ -117,6 +117,7 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::Snapshot
         | Simple::TxidSnapshot
         | Simple::Xml
+        | Simple::Figure(_)
         | Simple::Tid => Ok(None),
     }
 }

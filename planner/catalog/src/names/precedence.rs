@@ -15,8 +15,11 @@ use crate::schemas::PG_CATALOG;
 
 /// Whether a user's type may be older than the built-in one of this name.
 fn is_recent(name: &str) -> bool {
-    use Simple::{AclItem, Lsn, RefCursor, Reg, Tid, Xid};
-    matches!(Simple::by_name(name), Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor))
+    use Simple::{AclItem, Figure, Lsn, RefCursor, Reg, Tid, Xid};
+    matches!(
+        Simple::by_name(name),
+        Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor | Figure(_))
+    )
 }
 
 /// Whether a column can have a built-in type of this name.

@@ -79,6 +79,9 @@ pub fn pg_type(ty: &DataType, names: Names<'_>) -> SqlResult<PgType> {
         DataType::Regclass => ("regclass", vec![]),
         DataType::TsVector => ("tsvector", vec![]),
         DataType::TsQuery => ("tsquery", vec![]),
+        DataType::GeometricType(kind) => {
+            return custom(&vec![ast::Ident::new(kind.to_string())].into(), &[], names);
+        }
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
             // However many brackets there are, it is the same type.
             return match pg_type(element, names)? {
@@ -164,8 +167,7 @@ fn named_oids(ty: &DataType, names: Names<'_>) -> Option<(u32, u32)> {
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
-    const LACKING: &str = "box circle line lseg ltxtquery sparsevec path \
-        polygon cid xid8 pg_snapshot txid_snapshot";
+    const LACKING: &str = "ltxtquery sparsevec cid xid8 pg_snapshot txid_snapshot";
     let undefined = || match LACKING.split(' ').any(|name| name == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),
         false => undefined_type(&QualifiedName::unqualified(&last)),
@@ -195,7 +197,7 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     if let Some(found) = found.filter(|_| !is_defined()) {
         return Ok(found);
     }
-    const KNOWN: [&str; 6] = ["serial", "bigserial", "smallserial", "serial4", "serial8", "point"];
+    const KNOWN: [&str; 5] = ["serial", "bigserial", "smallserial", "serial4", "serial8"];
     if KNOWN.contains(&last.as_str()) {
         return Err(SqlError::unsupported(format_args!("the type {last}")));
     }

@@ -6,6 +6,7 @@ pub mod bits;
 mod citext;
 pub mod composite;
 mod extensions;
+pub mod geometry;
 pub mod hstore;
 pub mod ltree;
 pub mod money;
@@ -100,6 +101,8 @@ pub enum Simple {
     HalfVec(Option<u32>),
     /// `xml`
     Xml,
+    /// `point` and the other geometric types
+    Figure(geometry::Figure),
     /// `tid`: a version of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
@@ -447,6 +450,13 @@ pub const RECORDS: &[Record] = &[
     transactions::SNAPSHOT,
     transactions::TXID_SNAPSHOT,
     xml::XML,
+    geometry::POINT,
+    geometry::SEGMENT,
+    geometry::PATH,
+    geometry::BOX,
+    geometry::POLYGON,
+    geometry::LINE,
+    geometry::CIRCLE,
 ];
 
 const BITS: Io = Io::Own(Functions {
