@@ -337,3 +337,6 @@ CREATE TABLE marked_up (body xml)
 
 -- format 43: Geometry
 CREATE TABLE drawn (place point)
+
+-- format 43: SmallExtensions
+CREATE EXTENSION cube

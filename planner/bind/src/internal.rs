@@ -16,9 +16,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 const BEFORE_RELATION: [&str; 5] = ["table", "into", "references", "copy", "view"];
 
 /// Our functions that clients may call. A dump has those of SQL/JSON in its definitions.
-const OPEN: [&str; 6] = [
+const OPEN: [&str; 7] = [
     RESET_STATEMENTS,
     "pg_check_schedule",
+    "pg_field_texts",
     "pg_is_json",
     "pg_json_column",
     "pg_standard_json_array",

@@ -119,7 +119,9 @@ fn of_text(ty: PgType) -> Settings {
         PgType::TimestampTz => [Setting::TimeZone, Setting::DateStyle].into(),
         PgType::Date | PgType::Timestamp => [Setting::DateStyle].into(),
         PgType::Interval => [Setting::IntervalStyle].into(),
-        PgType::Float4 | PgType::Float8 | PgType::Simple(Simple::Figure(_)) => {
+        PgType::Float4
+        | PgType::Float8
+        | PgType::Simple(Simple::Figure(_) | Simple::Cube | Simple::Earth) => {
             [Setting::ExtraFloatDigits].into()
         }
         PgType::Bytea => [Setting::ByteaOutput].into(),

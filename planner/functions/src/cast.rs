@@ -57,6 +57,8 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (PgType::Simple(a), PgType::Simple(b)) => match (a, b) {
             (Simple::HalfVec(_), Simple::Vector(_)) => Assignment,
             (Simple::Vector(_), Simple::HalfVec(_))
+            | (Simple::Cube, Simple::Earth)
+            | (Simple::Earth, Simple::Cube)
             | (Simple::Cidr, Simple::Inet)
             | (Simple::MacAddr, Simple::MacAddr8)
             | (Simple::MacAddr8, Simple::MacAddr) => Implicit,
@@ -404,6 +406,9 @@ fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'stat
         }
         (Simple::Range(_), Simple::Multirange(_)) | (Simple::Reg(_), Simple::Reg(_)) => {
             owned(value.clone())
+        }
+        (Simple::Cube | Simple::Earth, Simple::Cube | Simple::Earth) => {
+            crate::extensions::cube::cast(bytes, to)?
         }
         (Simple::MacAddr, Simple::MacAddr8) => Datum::Bytes(Cow::Owned(network::longer_mac(bytes))),
         (Simple::MacAddr8, Simple::MacAddr) => match bytes.as_ref() {

@@ -71,6 +71,7 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
 }
 
 pub(crate) fn define(all: &mut Registry) {
+    all.rule("pg_field_texts stable", types_of_field_texts, field_texts);
     all.rule("pg_row nonstrict", types, |call, v| {
         pack(call.ret, &v.iter().skip(1).step_by(2).cloned().collect::<Vec<_>>())
     });
@@ -125,4 +126,20 @@ fn in_domain(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             SqlError::new(SqlState::CHECK_VIOLATION, message).on_constraint(check)
         }
     })
+}
+
+fn types_of_field_texts(_: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
+    let is_row = matches!(args, [row] if RowType::in_type(row.ty).is_some());
+    let ret = PgType::Array(quorate_types::Element::Text);
+    Ok(is_row.then(|| Resolved { args: vec![args[0].ty], ret }))
+}
+
+/// The fields of a row as an array of texts.
+fn field_texts(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let row = RowType::in_type(call.types[0]).ok_or_else(|| SqlError::internal("no row"))?;
+    let text =
+        |(value, ty)| Ok(quorate_types::text::to_text(value, ty)?.map_or(Datum::Null, Datum::from));
+    let texts =
+        row.unpack(v[0].bytes()?)?.iter().zip(row.types()).map(text).collect::<SqlResult<_>>()?;
+    quorate_types::array::PgArray::of(texts).datum(PgType::Text)
 }

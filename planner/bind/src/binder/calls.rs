@@ -138,6 +138,7 @@ pub fn has_function(name: &str) -> bool {
         || PgType::by_name(name).is_some()
         || name.starts_with("json") && name.contains("_record")
         || OF_THE_BINDER.contains(&name)
+        || quorate_catalog::extensions::UNREGISTERED.contains(&name)
         || quorate_catalog::routines::built_in::named(name).next().is_some()
         || name == quorate_syntax::names::TXN_STATUS
 }

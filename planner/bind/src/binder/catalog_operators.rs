@@ -1,5 +1,5 @@
 //! The operators that are found by their rows in `pg_operator`, and computed by the functions which
-//! those name. The geometric types have only such operators.
+//! those name. The geometric types and `cube` have only such operators, and `intarray` adds some.
 
 use quorate_catalog::built_in::{PG_OPERATOR, PG_PROC, Row};
 use quorate_functions::REGISTRY;
@@ -7,14 +7,17 @@ use quorate_functions::registry::Overload;
 use quorate_functions::resolve::common::{Choice, choose};
 use quorate_functions::resolve::{postgres, undefined_operator};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{PgType, Simple};
+use quorate_types::{Element, PgType, Simple};
 
 use super::Binder;
 use crate::tree::Expr;
 
 /// Whether all operators of a type are found by their rows.
 pub(super) fn has_listed_operators(ty: PgType) -> bool {
-    matches!(ty, PgType::Simple(Simple::Figure(_)))
+    matches!(
+        ty,
+        PgType::Simple(Simple::Figure(_) | Simple::Cube | Simple::Earth | Simple::QueryInt)
+    )
 }
 
 fn overload_of(row: Row) -> Option<Overload> {
@@ -26,8 +29,17 @@ fn overload_of(row: Row) -> Option<Overload> {
 
 impl Binder<'_> {
     /// Whether an operation is one for [`Self::listed_operator`].
-    pub(super) fn is_listed_operator(&self, _symbol: &str, operands: &[&Expr]) -> bool {
+    pub(super) fn is_listed_operator(&self, symbol: &str, operands: &[&Expr]) -> bool {
+        // A user's operator for all arrays may have one of these symbols.
+        let has_intarray = || {
+            self.reader.is_resolved
+                || self.operators_named(symbol).is_empty()
+                || self.context.catalog.extension("intarray").is_some()
+        };
         operands.iter().any(|operand| has_listed_operators(operand.ty))
+            || operands[0].ty == PgType::Array(Element::Int4)
+                && ["+", "-", "|", "&", "#", "@@"].contains(&symbol)
+                && has_intarray()
     }
 
     pub(super) fn listed_operator(&mut self, symbol: &str, operands: Vec<Expr>) -> SqlResult<Expr> {

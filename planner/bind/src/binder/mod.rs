@@ -58,6 +58,7 @@ mod standard_xml;
 mod stored;
 mod strictness;
 mod table_functions;
+mod tablefunc;
 mod triggers;
 mod updatable;
 mod user_operators;

@@ -479,6 +479,11 @@ impl<'a> Binder<'a> {
             (left, right) => (vec![self.side_value(left)?], vec![self.side_value(right)?]),
         };
         check_lengths(&left, &right)?;
+        if let ([a], [b], true) = (&left[..], &right[..], is_operator)
+            && self.is_listed_operator("<=>", &[a, b])
+        {
+            return self.listed_operator("<=>", [left, right].concat());
+        }
         let is_vector = |expr: &Expr| Precision::of(expr.ty).is_some();
         if is_operator && left.iter().chain(&right).any(is_vector) {
             return self.call("pg_cosine", [left, right].concat());

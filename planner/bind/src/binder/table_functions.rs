@@ -158,6 +158,9 @@ impl Binder<'_> {
         if let Some(called) = self.json_records(name, &args, defined)? {
             return Ok(called);
         }
+        if let Some(called) = self.listed_cells(name, &args, defined)? {
+            return Ok(called);
+        }
         if quorate_functions::aggregates::is_one(name) {
             return error(
                 SqlState::GROUPING_ERROR,

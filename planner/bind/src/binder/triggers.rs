@@ -7,7 +7,8 @@ use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{columns_of, quoted};
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::triggers::{
-    Enabled, SUPPRESS_REDUNDANT, TSVECTOR_UPDATE, TriggerDef, TriggerEvent, TriggerFunction,
+    Enabled, MODDATETIME, SUPPRESS_REDUNDANT, TSVECTOR_UPDATE, TriggerDef, TriggerEvent,
+    TriggerFunction,
 };
 use quorate_syntax::print::literal;
 use quorate_types::PgType;
@@ -194,6 +195,9 @@ impl Binder<'_> {
                     call = Some(Arc::new(RoutineCall { transition_tables, ..plain }));
                     (self.calls.has_routines, self.calls.may_write) = (true, true);
                 }
+                TriggerFunction::BuiltIn(name) if name == MODDATETIME => {
+                    assignment = Some(self.time_of_change(table, &def.arguments)?)
+                }
                 TriggerFunction::BuiltIn(name) if name == SUPPRESS_REDUNDANT => {}
                 TriggerFunction::BuiltIn(name) => {
                     assignment =
@@ -226,6 +230,26 @@ impl Binder<'_> {
             }
             binder.expr(expr)
         })
+    }
+
+    /// The column that `moddatetime` sets, and its value.
+    fn time_of_change(
+        &mut self,
+        table: &TableDef,
+        arguments: &[String],
+    ) -> SqlResult<(usize, Expr)> {
+        let named = table.columns.iter().position(|column| arguments == [column.name.clone()]);
+        let is_time = |place: &usize| {
+            matches!(table.columns[*place].ty.plain(), PgType::Timestamp | PgType::TimestampTz)
+        };
+        let Some(place) = named.filter(is_time) else {
+            return error(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("{MODDATETIME} needs the name of a timestamp column"),
+            );
+        };
+        let now = self.call("now", Vec::new())?;
+        Ok((place, self.assign_to(now, &table.columns[place])?))
     }
 
     /// The column that a built-in trigger fills with the words of others, and its value.

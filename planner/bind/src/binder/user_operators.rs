@@ -32,13 +32,14 @@ use crate::tree::Expr;
 pub(super) type Candidates<'c> = Vec<(&'c ListedDef, &'c Operator)>;
 
 /// Whether a built-in operator takes values of these types. An unknown one fits every type.
+/// Those of `intarray` do not count, because databases without it define their own.
 pub fn has_operator(symbol: &str, operands: &[PgType]) -> bool {
     let fits = |row: Row| {
         let sides = ["oprleft", "oprright"].map(|side| row.number::<u32>(side));
         let sides = Vec::from_iter(sides.into_iter().filter(|oid| *oid != 0));
         sides.len() == operands.len() && sides.iter().zip(operands).all(|(to, ty)| takes(*to, *ty))
     };
-    PG_OPERATOR.named(symbol).any(fits)
+    PG_OPERATOR.named(symbol).filter(|row| row.extension() != Some("intarray")).any(fits)
 }
 
 fn positional(values: &[Expr]) -> Arguments {

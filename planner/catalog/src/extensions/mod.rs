@@ -44,7 +44,7 @@ const fn extension(name: &'static str, version: &'static str, comment: &'static 
 }
 
 /// The place of an extension gives its oid, so a new one is added at the end.
-pub static AVAILABLE: [Extension; 14] = [
+pub static AVAILABLE: [Extension; 20] = [
     extension(PLPGSQL, "1.0", "PL/pgSQL procedural language"),
     extension("bloom", "1.0", "bloom access method - signature file based index"),
     extension("btree_gin", "1.3", "support for indexing common datatypes in GIN"),
@@ -67,7 +67,29 @@ pub static AVAILABLE: [Extension; 14] = [
     extension("uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
     extension("vector", "0.8.0", "vector data type and ivfflat and hnsw access methods"),
     extension(cron::NAME, "1.6", "Job scheduler for PostgreSQL"),
+    extension("cube", "1.5", "data type for multidimensional cubes"),
+    extension(
+        "earthdistance",
+        "1.1",
+        "calculate great-circle distances on the surface of the Earth",
+    ),
+    extension("fuzzystrmatch", "1.1", "determine similarities and distance between strings"),
+    extension(
+        "intarray",
+        "1.5",
+        "functions, operators, and index support for 1-D arrays of integers",
+    ),
+    extension("moddatetime", "1.0", "functions for tracking last modification time"),
+    extension("tablefunc", "1.0", "functions that manipulate whole tables, including crosstab"),
 ];
+
+/// The extensions that came with [`Feature::SmallExtensions`](quorate_proto::Feature).
+pub(crate) const SMALL: [&str; 6] =
+    ["cube", "earthdistance", "fuzzystrmatch", "intarray", "moddatetime", "tablefunc"];
+
+/// The functions of extensions that the registry lacks, because they run statements or are triggers.
+pub const UNREGISTERED: [&str; 4] =
+    ["connectby", "crosstab", crate::triggers::MODDATETIME, "normal_rand"];
 
 impl Extension {
     /// The extension of a name.
@@ -93,7 +115,8 @@ pub fn of_type(name: &str) -> Option<&'static str> {
 
 /// The extension that has a function of this name, unless PostgreSQL itself has one.
 pub fn of_function(name: &str) -> Option<&'static str> {
-    let is_added = !postgres::knows(name) && !REGISTRY.named(name).is_empty();
+    let is_added =
+        !postgres::knows(name) && !REGISTRY.named(name).is_empty() || UNREGISTERED.contains(&name);
     is_added.then(|| PG_PROC.named(name).find_map(Row::extension)).flatten()
 }
 

@@ -4,7 +4,7 @@ use quorate_types::pseudo::Pseudo;
 
 use super::{Feature, Needs};
 use crate::collations::CollationDef;
-use crate::extensions::{Home, cron};
+use crate::extensions::{Home, SMALL, cron};
 use crate::listed::entry::{Entry, ExtensionEntry};
 use crate::listed::{Listed, ListedDef};
 use crate::roles::{
@@ -143,6 +143,9 @@ impl Needs<'_> {
         let ListedDef { id: _, oid: _, name, comment: _, body } = def;
         match body {
             Listed::Extension(_) if name.local() == cron::NAME => self.add(Feature::ScheduledSql),
+            Listed::Extension(_) if SMALL.contains(&name.local()) => {
+                self.add(Feature::SmallExtensions)
+            }
             Listed::Operator(operator) => {
                 operator.operands.iter().for_each(|ty| self.routine_type(ty));
                 self.add(Feature::UserOperators);

@@ -223,11 +223,17 @@ impl Needs<'_> {
         #[rustfmt::skip]
         let TriggerDef {
             name: _, timing, events, columns: _, is_for_each_row: _, condition,
-            function: TriggerFunction::Routine(_) | TriggerFunction::BuiltIn(_), arguments: _,
+            function, arguments: _,
             enabled: Enabled::Origin | Enabled::Replica | Enabled::Always | Enabled::Never,
             constraint: None | Some(NotDeferrable | InitiallyImmediate | InitiallyDeferred),
             old_table, new_table, comment: _, exceptions,
         } = trigger;
+        match function {
+            TriggerFunction::BuiltIn(name) if name == crate::triggers::MODDATETIME => {
+                self.add(Feature::SmallExtensions)
+            }
+            TriggerFunction::Routine(_) | TriggerFunction::BuiltIn(_) => {}
+        }
         self.add_if(!exceptions.is_empty(), Feature::DisabledConstraints);
         self.add(match timing {
             Timing::Before | Timing::After => Feature::Routines,

@@ -118,6 +118,7 @@ impl Needs<'_> {
             Simple::Xid8 | Simple::Snapshot | Simple::TxidSnapshot => Feature::TransactionIds,
             Simple::Xml => Feature::Xml,
             Simple::Figure(_) => Feature::Geometry,
+            Simple::Cube | Simple::Earth | Simple::QueryInt => Feature::SmallExtensions,
             // No definition can store it.
             Simple::Tid => return,
         };

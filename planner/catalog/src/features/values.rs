@@ -118,6 +118,9 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::TxidSnapshot
         | Simple::Xml
         | Simple::Figure(_)
+        | Simple::Cube
+        | Simple::Earth
+        | Simple::QueryInt
         | Simple::Tid => Ok(None),
     }
 }

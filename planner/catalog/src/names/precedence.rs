@@ -15,10 +15,10 @@ use crate::schemas::PG_CATALOG;
 
 /// Whether a user's type may be older than the built-in one of this name.
 fn is_recent(name: &str) -> bool {
-    use Simple::{AclItem, Figure, Lsn, RefCursor, Reg, Tid, Xid};
+    use Simple::{AclItem, Cube, Earth, Figure, Lsn, QueryInt, RefCursor, Reg, Tid, Xid};
     matches!(
         Simple::by_name(name),
-        Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor | Figure(_))
+        Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor | Figure(_) | Cube | Earth | QueryInt)
     )
 }
 

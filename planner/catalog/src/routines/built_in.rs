@@ -12,12 +12,13 @@ use crate::schemas::PG_CATALOG;
 
 /// Each definition is a line `name(argument type, …) result flag…`, and the body in the lines up to
 /// an empty one. A result `table` has the `OUT` arguments as its columns.
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     include_str!("built_in/search.sql"),
     include_str!("built_in/large_objects.sql"),
     include_str!("built_in/events.sql"),
     include_str!("built_in/owned_objects.sql"),
     include_str!("built_in/figures.sql"),
+    include_str!("built_in/tablefunc.sql"),
 ];
 
 /// The schema of the tables that hold large objects.

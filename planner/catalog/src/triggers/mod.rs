@@ -142,3 +142,6 @@ pub const TSVECTOR_UPDATE_COLUMN: &str = "tsvector_update_trigger_column";
 
 /// Skips an update that changes nothing.
 pub const SUPPRESS_REDUNDANT: &str = "suppress_redundant_updates_trigger";
+
+/// The trigger function of the extension of that name, which sets a column to the current time.
+pub const MODDATETIME: &str = "moddatetime";

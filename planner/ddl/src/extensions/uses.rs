@@ -9,6 +9,7 @@ use quorate_catalog::references::{Referrer, Target};
 use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::routines::RoutineType;
 use quorate_catalog::schemas::PG_CATALOG;
+use quorate_catalog::triggers::TriggerFunction;
 use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef, extensions};
 use quorate_syntax::tokens::{is_space, is_word, tokenize, word};
 use quorate_types::PgType;
@@ -62,7 +63,9 @@ fn named_at(
         let is_trigram = is_beside_text && TRIGRAM_OPERATORS.contains(&&*token(at)?.to_string());
         return is_trigram.then_some("pg_trgm");
     };
-    let is_call = token(at + 1) == Some(&Token::LParen) && !is_alias(tokens, at);
+    let is_grouping =
+        || name == "cube" && tokens[..at].iter().any(|token| is_word(Some(token), "group"));
+    let is_call = token(at + 1) == Some(&Token::LParen) && !is_alias(tokens, at) && !is_grouping();
     let has_namesake = || catalog.routines().any(|def| def.name.local() == name);
     if let Some(extension) = extensions::of_type(&name) {
         let is_declared = matches!(token(at + 1), Some(Token::SemiColon | Token::Assignment))
@@ -138,6 +141,11 @@ pub fn all(catalog: &CatalogSnapshot) -> Uses {
     for table in catalog.tables() {
         add(table.id, of(catalog, &**table));
         table.shown_indexes().for_each(|index| add(table.id, of_index(table, index)));
+        for trigger in &table.rules.triggers {
+            if let TriggerFunction::BuiltIn(name) = &trigger.function {
+                add(table.id, Vec::from_iter(extensions::of_function(name)));
+            }
+        }
     }
     catalog.views().for_each(|def| add(def.id, of(catalog, &**def)));
     catalog.types().for_each(|def| add(def.id, of(catalog, &**def)));
@@ -153,6 +161,10 @@ pub fn all(catalog: &CatalogSnapshot) -> Uses {
         let declared = def.arguments.iter().map(|argument| argument.ty).chain([def.result]);
         let of_declared = |ty| if let RoutineType::BuiltIn(ty) = ty { of_type(ty) } else { None };
         add(def.id, declared.filter_map(of_declared).chain(of(catalog, &**def)).collect());
+    }
+    let of_earth = catalog.extension("earthdistance").map(|created| created.def.id);
+    if let Some(user) = of_earth.or(uses.get("earthdistance").copied()) {
+        uses.entry("cube").or_insert(user);
     }
     uses
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use quorate_catalog::expressions::{columns_of, parse, printed};
 use quorate_catalog::store::{self, codec};
 use quorate_catalog::triggers::{
-    SUPPRESS_REDUNDANT, TSVECTOR_UPDATE, TSVECTOR_UPDATE_COLUMN, Timing, TriggerDef, TriggerEvent,
-    TriggerFunction,
+    MODDATETIME, SUPPRESS_REDUNDANT, TSVECTOR_UPDATE, TSVECTOR_UPDATE_COLUMN, Timing, TriggerDef,
+    TriggerEvent, TriggerFunction,
 };
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, TableDef};
@@ -126,11 +126,26 @@ impl NewTrigger {
     fn function(&self, catalog: &CatalogSnapshot) -> SqlResult<TriggerFunction> {
         let written = self.function.written.join(".");
         let name = written.trim_start_matches("pg_catalog.");
-        if [TSVECTOR_UPDATE, TSVECTOR_UPDATE_COLUMN, SUPPRESS_REDUNDANT].contains(&name) {
+        let name = match &self.function.written[..] {
+            [schemas @ .., last]
+                if last == MODDATETIME
+                    && self.function.find(catalog).is_err()
+                    && schemas
+                        .iter()
+                        .all(|schema| catalog.qualifies(schema, Some(MODDATETIME))) =>
+            {
+                MODDATETIME
+            }
+            _ if name == MODDATETIME => "",
+            _ => name,
+        };
+        if [TSVECTOR_UPDATE, TSVECTOR_UPDATE_COLUMN, SUPPRESS_REDUNDANT, MODDATETIME]
+            .contains(&name)
+        {
             let def = &self.def;
-            let is_suppressing = name == SUPPRESS_REDUNDANT;
+            let is_for_updates = [SUPPRESS_REDUNDANT, MODDATETIME].contains(&name);
             let fits = |event: &TriggerEvent| {
-                *event == TriggerEvent::Update || *event == TriggerEvent::Insert && !is_suppressing
+                *event == TriggerEvent::Update || *event == TriggerEvent::Insert && !is_for_updates
             };
             if def.timing != Timing::Before || !def.is_for_each_row || !def.events.iter().all(fits)
             {

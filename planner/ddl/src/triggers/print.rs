@@ -21,7 +21,18 @@ impl Shown<'_> {
                 let name = self.catalog.name_by_id(*id);
                 name.map(|name| visible_name(name, self.path)).unwrap_or_default()
             }
-            TriggerFunction::BuiltIn(name) => name.clone(),
+            TriggerFunction::BuiltIn(name) => {
+                match quorate_catalog::extensions::of_function(name) {
+                    Some(extension) => visible_name(
+                        &quorate_types::names::QualifiedName::new(
+                            self.catalog.schema_of_extension(extension),
+                            name,
+                        ),
+                        self.path,
+                    ),
+                    None => name.clone(),
+                }
+            }
         };
         let arguments: Vec<_> = def.arguments.iter().map(|argument| literal(argument)).collect();
         format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))

@@ -1,8 +1,10 @@
-//! Functions and operators of the extensions `hstore`, `ltree`, `pgcrypto`, `unaccent` and
-//! `vector`.
+//! Functions and operators of the extensions.
 
 mod ciphers;
+pub(crate) mod cube;
+mod fuzzy;
 pub(crate) mod hstore;
+mod intarray;
 mod ltree;
 mod pgp;
 mod unaccent;
@@ -14,9 +16,19 @@ use quorate_types::{PgType, Simple};
 use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {
-    [ciphers::define, hstore::define, ltree::define, pgp::define, unaccent::define, vector::define]
-        .iter()
-        .for_each(|define| define(all));
+    [
+        ciphers::define,
+        hstore::define,
+        ltree::define,
+        pgp::define,
+        unaccent::define,
+        vector::define,
+        cube::define,
+        fuzzy::define,
+        intarray::define,
+    ]
+    .iter()
+    .for_each(|define| define(all));
 }
 
 /// Whether a type is one of these extensions', or an array of one.

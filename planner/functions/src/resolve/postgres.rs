@@ -20,8 +20,7 @@ static CALLS: LazyLock<HashMap<&'static str, &'static str>> = LazyLock::new(|| {
 });
 
 /// What the grammar of PostgreSQL has and sqlparser takes for calls.
-const GRAMMAR: &[&str] =
-    &["array", "cube", "grouping", "rollup", "treat", "xmlconcat", "xmlelement"];
+const GRAMMAR: &[&str] = &["array", "grouping", "rollup", "treat", "xmlconcat", "xmlelement"];
 
 /// Whether PostgreSQL has a function or operator of this name.
 pub fn knows(name: &str) -> bool {

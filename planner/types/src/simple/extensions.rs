@@ -1,8 +1,11 @@
 //! The records of the types of extensions. An extension's types have other oids in each database,
 //! so clients ask by the name. Drivers take a type below 10,000 for one that is built in.
 
+use super::cube::Cube;
 use super::vector::Precision;
-use super::{Functions, Io, Kind, Order, Record, Simple, hstore, ltree, plain, text};
+use super::{
+    Functions, Io, Kind, Order, Record, Simple, cube, hstore, integer_query, ltree, plain, text,
+};
 
 macro_rules! record {
     ($ty:expr, $name:literal, $oid:literal, $order:expr, $functions:expr) => {
@@ -74,10 +77,45 @@ macro_rules! vectors {
 pub(super) const VECTOR: Record = vectors!(Vector, "vector", 15_908, Single);
 pub(super) const HALFVEC: Record = vectors!(HalfVec, "halfvec", 15_910, Half);
 
+macro_rules! cubes {
+    ($ty:ident, $name:literal, $oid:literal, $check:expr) => {
+        record!(
+            Simple::$ty,
+            $name,
+            $oid,
+            Order::ByKey(cube::key),
+            Functions {
+                parse: |text| cube::parse(text).and_then($check)?.to_bytes(),
+                write: cube::write,
+                receive: |bytes| Cube::from_bytes(bytes).and_then($check).ok()?.to_bytes().ok(),
+                send: plain,
+            }
+        )
+    };
+}
+
+pub(super) const CUBE: Record = cubes!(Cube, "cube", 15_912, Ok);
+pub(super) const EARTH: Record = cubes!(Earth, "earth", 15_914, Cube::on_earth);
+
+pub(super) const QUERY_INT: Record = record!(
+    Simple::QueryInt,
+    "query_int",
+    15_916,
+    Order::None,
+    Functions {
+        parse: integer_query::parse,
+        write: text,
+        receive: |bytes| integer_query::parse(std::str::from_utf8(bytes).ok()?).ok(),
+        send: plain
+    }
+);
+
 /// Whether a type's name, perhaps with a modifier or `[]`, is that of an extension's type. Such a
 /// type is in the schema `public`.
 pub fn is_of_extension(name: &str) -> bool {
     let name = name.split(['(', '[']).next().unwrap_or(name);
     name == "citext"
-        || [&HSTORE, &LTREE, &LQUERY, &VECTOR, &HALFVEC].iter().any(|record| record.name == name)
+        || [&HSTORE, &LTREE, &LQUERY, &VECTOR, &HALFVEC, &CUBE, &EARTH, &QUERY_INT]
+            .iter()
+            .any(|record| record.name == name)
 }

@@ -5,9 +5,11 @@
 pub mod bits;
 mod citext;
 pub mod composite;
+pub mod cube;
 mod extensions;
 pub mod geometry;
 pub mod hstore;
+pub mod integer_query;
 pub mod ltree;
 pub mod money;
 pub mod network;
@@ -103,6 +105,12 @@ pub enum Simple {
     Xml,
     /// `point` and the other geometric types
     Figure(geometry::Figure),
+    /// `cube`
+    Cube,
+    /// `earth`
+    Earth,
+    /// `query_int`
+    QueryInt,
     /// `tid`: a version of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
@@ -434,6 +442,9 @@ pub const RECORDS: &[Record] = &[
     extensions::LQUERY,
     extensions::VECTOR,
     extensions::HALFVEC,
+    extensions::CUBE,
+    extensions::EARTH,
+    extensions::QUERY_INT,
     object_ids::PROC,
     object_ids::PROCEDURE,
     object_ids::OPER,
