@@ -10,30 +10,42 @@ use sqlparser::tokenizer::Token;
 
 use crate::kind::StatementKind;
 
-/// The name of each kind, and the SQLSTATE for a missing object of that kind.
-const KINDS: &[(&str, SqlState)] = &[
-    ("operator class", SqlState::UNDEFINED_OBJECT),
-    ("operator family", SqlState::UNDEFINED_OBJECT),
-    ("rule", SqlState::UNDEFINED_OBJECT),
-    ("user mapping", SqlState::UNDEFINED_OBJECT),
-    ("database", SqlState::INVALID_CATALOG_NAME),
-    ("collation", SqlState::UNDEFINED_OBJECT),
-    ("conversion", SqlState::UNDEFINED_OBJECT),
-    ("language", SqlState::UNDEFINED_OBJECT),
-    ("server", SqlState::UNDEFINED_OBJECT),
-    ("foreign table", SqlState::UNDEFINED_TABLE),
-    ("foreign data wrapper", SqlState::UNDEFINED_OBJECT),
-    ("statistics", SqlState::UNDEFINED_OBJECT),
-    ("tablespace", SqlState::UNDEFINED_OBJECT),
+/// The name of each kind, the SQLSTATE for a missing object of it, and what to use instead.
+const KINDS: &[(&str, SqlState, Option<&str>)] = &[
+    ("operator class", UNDEFINED, Some(FOR_INDEXES)),
+    ("operator family", UNDEFINED, Some(FOR_INDEXES)),
+    (
+        "rule",
+        UNDEFINED,
+        Some("Use a trigger, or an updatable view. A view can have INSTEAD OF triggers."),
+    ),
+    ("user mapping", UNDEFINED, Some(FOR_SERVERS)),
+    ("database", SqlState::INVALID_CATALOG_NAME, None),
+    ("collation", UNDEFINED, None),
+    ("conversion", UNDEFINED, Some("Use client_encoding, convert_from or convert_to.")),
+    ("language", UNDEFINED, Some("Write routines in SQL or PL/pgSQL.")),
+    ("server", UNDEFINED, Some(FOR_SERVERS)),
+    ("foreign table", SqlState::UNDEFINED_TABLE, Some(FOR_SERVERS)),
+    ("foreign data wrapper", UNDEFINED, Some(FOR_SERVERS)),
+    ("statistics", UNDEFINED, None),
+    (
+        "tablespace",
+        UNDEFINED,
+        Some("Leave it out. A table's storage parameters choose the nodes that hold it."),
+    ),
 ];
+
+const UNDEFINED: SqlState = SqlState::UNDEFINED_OBJECT;
+const FOR_INDEXES: &str = "Index an expression that has a built-in type.";
+const FOR_SERVERS: &str = "Copy the rows with COPY, or follow them with CREATE SUBSCRIPTION.";
 
 /// The statement after `CREATE`, `DROP` or `ALTER`; `None` if it is about something else.
 pub(crate) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     r.take_all(&["or", "replace"]);
     r.take("trusted");
     r.take("procedural");
-    let takes = |(kind, _): &&(&str, SqlState)| r.take_all(&kind.split(' ').collect::<Vec<_>>());
-    let Some((kind, missing)) = KINDS.iter().find(takes) else { return Ok(None) };
+    let takes = |(kind, ..): &&(&str, _, _)| r.take_all(&kind.split(' ').collect::<Vec<_>>());
+    let Some((kind, missing, instead)) = KINDS.iter().find(takes) else { return Ok(None) };
     let command = format!("{} {}", first.to_uppercase(), kind.to_uppercase());
     r.take_all(&["if", "not", "exists"]);
     let if_exists = r.take_all(&["if", "exists"]);
@@ -49,7 +61,9 @@ pub(crate) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
                 false => Err(SqlError::new(*missing, message)),
             }
         }
-        _ => Err(SqlError::unsupported(command)),
+        _ => Err(instead
+            .iter()
+            .fold(SqlError::unsupported(command), |error, hint| error.with_hint(*hint))),
     }
 }
 

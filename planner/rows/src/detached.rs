@@ -83,7 +83,9 @@ impl Scalar {
     pub fn new(expr: &Expr, params: usize) -> SqlResult<Self> {
         let (mut frame, planned) =
             (Frame::new(0, params), Arc::new(Planned::of_columns(Vec::new())));
-        let (program, slots) = Builder::new(&mut frame, &planned, false).program([expr])?;
+        let mut builder = Builder::new(&mut frame, &planned, false);
+        builder.params_vary = true;
+        let (program, slots) = builder.program([expr])?;
         Ok(Self { frame, program, result: slots[0] })
     }
 

@@ -31,6 +31,7 @@ pub mod grammar;
 pub mod inference;
 pub mod keywords;
 pub mod lacking;
+pub mod legacy_strings;
 pub mod locate;
 pub mod locking;
 pub mod names;

@@ -41,6 +41,8 @@ pub struct CachedSettings {
     pub restricts_views: bool,
     /// Whether `CREATE FUNCTION` checks the body.
     pub checks_bodies: bool,
+    /// `standard_conforming_strings`
+    pub has_standard_strings: bool,
     /// Whether `session_replication_role` is `replica`.
     pub is_replica: bool,
     /// How long a statement may wait for a lock.
@@ -93,6 +95,7 @@ impl CachedSettings {
             row_security: is_on("row_security"),
             restricts_views: restricts_views(&settings.builtin(RESTRICTED_KINDS)),
             checks_bodies: is_on("check_function_bodies"),
+            has_standard_strings: is_on("standard_conforming_strings"),
             is_replica: settings.builtin("session_replication_role") == "replica",
             read_only: is_on("transaction_read_only"),
             isolation: match &*settings.builtin("transaction_isolation") {

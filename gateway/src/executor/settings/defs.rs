@@ -334,7 +334,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting(SESSION_USER, Kind::Role, "").reported(),
     setting("session_replication_role", Kind::OneOf(&["origin", "replica", "local"]), "origin"),
     setting("ssl", Kind::Fixed, "off"),
-    setting("standard_conforming_strings", Kind::Only("on"), "on").reported(),
+    setting("standard_conforming_strings", Kind::Bool, "on").reported(),
     setting("statement_timeout", Kind::Millis, "0"),
     setting("stats_fetch_consistency", Kind::OneOf(&["none", "cache", "snapshot"]), "cache"),
     setting("superuser_reserved_connections", Kind::System(0, 100_000), "3"),

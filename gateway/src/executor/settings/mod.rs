@@ -663,7 +663,7 @@ mod tests {
         let mut s = settings();
         let state = |r: Result<(), SqlError>| r.unwrap_err().sqlstate;
         let refused = SqlState::FEATURE_NOT_SUPPORTED;
-        assert_eq!(state(s.set("standard_conforming_strings", Some("off"), false, false)), refused);
+        assert_eq!(state(s.set("transform_null_equals", Some("on"), false, false)), refused);
         let chaos = s.set("default_transaction_isolation", Some("chaos"), false, false);
         assert_eq!(state(chaos), SqlState::INVALID_PARAMETER_VALUE);
         assert_eq!(state(s.set("nonsense", Some("1"), false, false)), SqlState::UNDEFINED_OBJECT);

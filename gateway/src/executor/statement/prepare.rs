@@ -28,13 +28,33 @@ use crate::executor::transaction::{State, tokens};
 const BOUNDARIES_MAX: usize = 4;
 const BOUNDARY_BYTES_MAX: usize = 100;
 
+/// Parses a text under `standard_conforming_strings = off`.
+fn with_legacy_strings(text: &str) -> Result<Vec<Statement>, SqlError> {
+    let statements = parse(&quorate_planner::syntax::legacy_strings::as_standard(text))?;
+    let has_body = |statement: &Statement| match &statement.kind {
+        StatementKind::Ddl(op) => matches!(op.tag(), "CREATE FUNCTION" | "CREATE PROCEDURE"),
+        kind => matches!(kind, StatementKind::Do(..)),
+    };
+    // Other sessions compile a body too, so it is always read with standard strings.
+    match statements.iter().any(|statement| has_body(statement) && statement.text.contains('\\')) {
+        true => Err(SqlError::unsupported(
+            "a backslash in a body under standard_conforming_strings = off",
+        )
+        .with_hint("Turn the setting on.")),
+        false => Ok(statements),
+    }
+}
+
 impl Executor {
     /// Parses a text into statements.
     pub fn split(&mut self, text: &str) -> Result<Vec<Statement>, SqlError> {
         if let Some((_, known)) = self.boundaries.iter().find(|(known, _)| **known == *text) {
             return Ok(vec![known.clone()]);
         }
-        let statements = self.client.watched(|| parse(text))?;
+        let statements = match self.settings.cached().has_standard_strings {
+            true => self.client.watched(|| parse(text))?,
+            false => self.client.watched(|| with_legacy_strings(text))?,
+        };
         if let [only] = &statements[..]
             && matches!(only.kind, StatementKind::Begin(_) | StatementKind::Commit(_))
             && only.notices.is_empty()

@@ -205,7 +205,8 @@ fn language(r: &mut Reader<'_>) -> SqlResult<Language> {
     match name.to_lowercase().as_str() {
         "sql" => Ok(Language::Sql),
         "plpgsql" => Ok(Language::PlPgSql),
-        "c" | "internal" => Err(SqlError::unsupported(format_args!("the language {name}"))),
+        "c" | "internal" => Err(SqlError::unsupported(format_args!("the language {name}"))
+            .with_hint("Write the routine in SQL or PL/pgSQL.")),
         _ => {
             let message = format!("language \"{name}\" does not exist");
             let error = SqlError::new(SqlState::UNDEFINED_OBJECT, message);

@@ -2,7 +2,7 @@
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use rapidfuzz::distance::levenshtein::{self, Args, WeightTable};
-use rphonetic::{DoubleMetaphone, Encoder as _, Metaphone};
+use rphonetic::DoubleMetaphone;
 
 use crate::registry::Registry;
 use crate::typed::functions;
@@ -28,10 +28,15 @@ pub(super) fn define(all: &mut Registry) {
             let [a, b] = [soundex(&a), soundex(&b)];
             (0..CODE_LENGTH).filter(|at| a.as_bytes().get(*at) == b.as_bytes().get(*at)).count()
         };
-        "metaphone(text, int4) text" => |word: String, n: i32| Metaphone::new(Some(n as usize)).encode(&word);
+        "metaphone(text, int4) text" => |_word: String, _length: i32| metaphone();
         "dmetaphone(text) text" => |word: String| sounds(&word).primary();
         "dmetaphone_alt(text) text" => |word: String| sounds(&word).alternate();
     }
+}
+
+/// PostgreSQL's codes follow rules of its own, and other codes would not match stored ones.
+fn metaphone() -> SqlResult<String> {
+    Err(SqlError::unsupported("the function metaphone").with_hint("Use dmetaphone or soundex."))
 }
 
 fn invalid(message: &str) -> SqlError {

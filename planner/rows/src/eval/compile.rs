@@ -200,7 +200,9 @@ impl Builder<'_> {
                 Kind::Compare(*op, comparator(a.ty, b.ty)?, [slots[0], slots[1]])
             }
             (K::Same, [a, b]) => Kind::Same(comparator(a.ty, b.ty)?, [slots[0], slots[1]]),
-            (K::In | K::AnyElement(_), _) => Kind::Members(Box::new(Members::new(expr, slots)?)),
+            (K::In | K::AnyElement(_), _) => {
+                Kind::Members(Box::new(Members::new(expr, slots, self.params_vary)?))
+            }
             (K::Not, [_]) => Kind::Not(slots[0]),
             (K::IsNull, [_]) => Kind::IsNull(slots[0]),
             (K::Row, _) => Kind::Row(row_type(expr.ty)?, slots.into()),

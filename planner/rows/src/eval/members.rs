@@ -92,7 +92,7 @@ impl ValueSet {
 }
 
 impl Members {
-    pub fn new(expr: &Expr, slots: Vec<Slot>) -> SqlResult<Self> {
+    pub fn new(expr: &Expr, slots: Vec<Slot>, params_vary: bool) -> SqlResult<Self> {
         let (op, is_array) =
             if let Kind::AnyElement(op) = expr.kind { (op, true) } else { (CompareOp::Eq, false) };
         let item = |(operand, slot): (&Expr, &Slot)| {
@@ -101,8 +101,10 @@ impl Members {
         };
         let varies = |expr: &Expr| {
             expr.is_volatile()
-                || expr.contains(&|part| {
-                    matches!(part.kind, Kind::Column(_) | Kind::Operand(..) | Kind::Planned(..))
+                || expr.contains(&|part| match part.kind {
+                    Kind::Column(_) | Kind::Operand(..) | Kind::Planned(..) => true,
+                    Kind::Param(_) => params_vary,
+                    _ => false,
                 })
         };
         Ok(Self {

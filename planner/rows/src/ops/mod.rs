@@ -155,6 +155,8 @@ pub struct Builder<'a> {
     locked_scan: Option<(Arc<crate::plan::Scan>, quorate_catalog::kv::RowLock)>,
     /// The scan of an update, and the columns that it does not decode.
     pub(crate) undecoded: Option<(Arc<crate::plan::Scan>, Arc<crate::undecoded::Undecoded>)>,
+    /// Whether the parameters change between two evaluations, as the variables of a routine do.
+    pub(crate) params_vary: bool,
     depth: usize,
 }
 
@@ -169,6 +171,7 @@ impl<'a> Builder<'a> {
             outer: Cols::new(),
             locked_scan: None,
             undecoded: None,
+            params_vary: false,
             depth: 0,
         }
     }

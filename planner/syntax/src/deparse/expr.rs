@@ -195,7 +195,8 @@ impl Printer {
 
     /// A name without a qualifier, which may also be a keyword such as `CURRENT_USER`.
     fn lone_name(&mut self, name: &ast::Ident) {
-        let is_keyword = name.value == "VALUE" || VALUE_FUNCTIONS.contains(&folded(name).as_str());
+        let is_keyword = ["VALUE", "nfc", "nfd", "nfkc", "nfkd"].contains(&&*name.value)
+            || VALUE_FUNCTIONS.contains(&folded(name).as_str());
         match is_keyword && name.quote_style.is_none() {
             true => self.push(&name.value.to_uppercase()),
             false => self.ident(name),

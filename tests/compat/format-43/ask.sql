@@ -1,0 +1,10 @@
+SELECT tableoid::regclass, id, at, span FROM place ORDER BY id;
+SELECT xpath('/a/text()', body), shape @> at, site, spans @> 4.5::float8 FROM town;
+SELECT id FROM place WHERE span = floatrange(0.5, 1.5);
+SELECT * FROM nearby;
+SELECT 1 === 2, 0::mood, multirange(floatrange(1, 2))::floatmultirange;
+UPDATE place SET id = id + 10;
+SELECT id, changed IS NULL FROM place ORDER BY id;
+SET client_min_messages = warning;
+DROP TYPE floatrange CASCADE;
+SELECT * FROM ONLY place;
