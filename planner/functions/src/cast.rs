@@ -10,13 +10,17 @@ use quorate_types::datetime::{self, DAY};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::numeric::{Numeric, out_of_range};
+use quorate_types::simple::cube::Cube;
+use quorate_types::simple::geometry::Figure;
 use quorate_types::simple::vector::Precision;
 use quorate_types::simple::{money, network, object_ids, zoned_time};
 use quorate_types::{Element, PgType, Reg, RowType, Simple, text, zone};
 
+use crate::call::Call;
 pub use crate::call::{of_string, string};
 use crate::extensions::{hstore, vector};
 use crate::math::money::cast as cast_money;
+use crate::registry::{Code, Function, REGISTRY};
 use crate::text::bits::cast as cast_bits;
 
 /// The context of a cast. Each context also allows the casts of the earlier ones.
@@ -66,7 +70,7 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
             (Simple::Bit(_), Simple::VarBit(_)) | (Simple::VarBit(_), Simple::Bit(_)) => Implicit,
             (Simple::Range(a), Simple::Multirange(b)) if a == b => Explicit,
             (Simple::Row(a), Simple::Row(b)) => return allowed_for_rows(a, b),
-            (Simple::Figure(a), Simple::Figure(b)) => return crate::geometry::cast_context(a, b),
+            (Simple::Figure(a), Simple::Figure(b)) => return allowed_for_figures(a, b),
             (Simple::Reg(Reg::Proc | Reg::Procedure), Simple::Reg(Reg::Proc | Reg::Procedure))
             | (Simple::Reg(Reg::Oper | Reg::Operator), Simple::Reg(Reg::Oper | Reg::Operator)) => {
                 Implicit
@@ -218,7 +222,7 @@ pub fn to_string(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
             return Ok(string(value)?.trim_end_matches(' ').to_owned());
         }
         (Datum::Bytes(_), ty)
-            if ty.is_string() || [PgType::Unknown, crate::xml::XML].contains(&ty) =>
+            if ty.is_string() || [PgType::Unknown, PgType::Simple(Simple::Xml)].contains(&ty) =>
         {
             return Ok(string(value)?.to_owned());
         }
@@ -299,7 +303,7 @@ pub fn convert(
             convert_row(value.bytes()?, from, to, explicit)?.into()
         }
         (PgType::Simple(Simple::Figure(_)), PgType::Simple(Simple::Figure(_))) => {
-            crate::geometry::cast(value, from, to)?
+            convert_figure(value, from, to)?
         }
         (PgType::Simple(from), PgType::Simple(to)) => between(value, from, to)?,
 
@@ -408,7 +412,8 @@ fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'stat
             owned(value.clone())
         }
         (Simple::Cube | Simple::Earth, Simple::Cube | Simple::Earth) => {
-            crate::extensions::cube::cast(bytes, to)?
+            let cube = Cube::from_bytes(bytes)?;
+            if to == Simple::Earth { cube.on_earth()? } else { cube }.to_bytes()?.into()
         }
         (Simple::MacAddr, Simple::MacAddr8) => Datum::Bytes(Cow::Owned(network::longer_mac(bytes))),
         (Simple::MacAddr8, Simple::MacAddr) => match bytes.as_ref() {
@@ -573,5 +578,29 @@ pub fn keeps_value(from: PgType, to: PgType) -> bool {
             is_widened && have_one_layout(from.ty(), to.ty())
         }
         _ => from == to || from.without_modifier() == to,
+    }
+}
+
+/// The least context in which one geometric type is cast to another.
+fn allowed_for_figures(from: Figure, to: Figure) -> Option<Context> {
+    use Figure::{Box, Circle, Path, Point, Polygon, Segment};
+    match (from, to) {
+        (Point, Box) | (Path | Box, Polygon) | (Polygon, Path) => Some(Context::Assignment),
+        (Segment | Box | Polygon | Circle, Point)
+        | (Box, Segment | Circle)
+        | (Polygon, Box | Circle)
+        | (Circle, Box | Polygon) => Some(Context::Explicit),
+        _ => None,
+    }
+}
+
+/// Casts a value by the function that has the name of the target.
+fn convert_figure(value: &Datum<'_>, from: PgType, to: PgType) -> SqlResult<Datum<'static>> {
+    match REGISTRY.find(to.typname(), &[from]) {
+        _ if from == to => Ok(owned(value.clone())),
+        Some(Function { name, code: Code::Row(code), .. }) => {
+            code(&Call { name, types: &[from], ret: to }, std::slice::from_ref(value))
+        }
+        _ => Err(SqlError::internal("a cast without a function")),
     }
 }

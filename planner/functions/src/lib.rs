@@ -25,6 +25,7 @@ pub mod names;
 mod network;
 pub mod operators;
 mod positions;
+mod range_model;
 pub mod ranges;
 mod records;
 pub mod registry;

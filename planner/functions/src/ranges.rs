@@ -1,6 +1,6 @@
 //! Functions and operators of ranges and multiranges.
 
-use quorate_types::array::{PgArray, array_of, element_of};
+use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::simple::range::{Cut, RangeSet, Subtype, inclusive};
@@ -8,6 +8,8 @@ use quorate_types::{PgType, Simple, UserRange};
 
 use crate::call::{Arg, Call, Resolved};
 use crate::names::ROWS_OF;
+pub use crate::range_model::subtype_of;
+use crate::range_model::{has_model, instance};
 use crate::registry::{Overload, REGISTRY, Registry};
 use crate::resolve::common::{Choice, choose};
 use crate::resolve::target_type;
@@ -17,9 +19,6 @@ const RANGES_MAX: usize = 16;
 
 /// The constructor of a user's ranges and multiranges. Its first argument is the type's tag.
 pub const CONSTRUCTOR: &str = "pg_user_range";
-
-/// The built-in ranges whose functions also serve those of users.
-const MODEL: Subtype = Subtype::Numeric;
 
 pub(crate) fn define(all: &mut Registry) {
     all.rule(format!("{CONSTRUCTOR} nonstrict"), types_of_constructor, construct_for_user);
@@ -54,29 +53,6 @@ pub(crate) fn define(all: &mut Registry) {
     }
 }
 
-/// What a type of ranges or multiranges is made of.
-pub fn subtype_of(ty: PgType) -> Option<Subtype> {
-    match ty {
-        PgType::Simple(Simple::Range(of) | Simple::Multirange(of)) => Some(of),
-        _ => None,
-    }
-}
-
-/// A type of the model's signatures, for another subtype.
-fn instance(ty: PgType, of: Subtype) -> PgType {
-    match (ty, element_of(ty)) {
-        (_, Some(element)) => array_of(instance(element, of)).unwrap_or(ty),
-        (PgType::Simple(Simple::Range(_)), _) => PgType::Simple(Simple::Range(of)),
-        (PgType::Simple(Simple::Multirange(_)), _) => PgType::Simple(Simple::Multirange(of)),
-        (PgType::Numeric(_), _) => of.ty(),
-        _ => ty,
-    }
-}
-
-fn has_model(overload: &Overload) -> bool {
-    overload.args.iter().any(|ty| subtype_of(*ty) == Some(MODEL))
-}
-
 /// The types of a call that takes a user's ranges.
 pub(crate) fn resolve_for_user(name: &str, args: &[Arg], is_operator: bool) -> Option<Resolved> {
     let of = Subtype::User(args.iter().find_map(|arg| UserRange::in_type(arg.ty))?.0);
@@ -84,25 +60,11 @@ pub(crate) fn resolve_for_user(name: &str, args: &[Arg], is_operator: bool) -> O
         args: args.iter().map(|ty| instance(*ty, of)).collect(),
         ret: instance(*ret, of),
     };
-    let is_general = |overload: &&Overload| has_model(overload) && overload.ret.typname() != name;
+    let is_general =
+        |overload: &&Overload| has_model(&overload.args) && overload.ret.typname() != name;
     let all = Vec::from_iter(REGISTRY.overloads(name).filter(is_general).map(for_user));
     let Choice::One(found) = choose(args, is_operator, all.iter()) else { return None };
     Some(Resolved { args: found.args.clone(), ret: found.ret })
-}
-
-/// Whether an overload is the one that computes a call on a user's ranges.
-pub(crate) fn is_model_for(overload: &Overload, types: &[PgType]) -> bool {
-    let is_alike = |of: Subtype| {
-        let wanted = overload.args.iter().map(|ty| instance(*ty, of));
-        has_model(overload)
-            && wanted
-                .map(|ty| subtype_of(ty).map(|_| ty))
-                .eq(types.iter().map(|ty| subtype_of(*ty).map(|_| *ty)))
-    };
-    types
-        .iter()
-        .find_map(|ty| UserRange::in_type(*ty))
-        .is_some_and(|(range, _)| is_alike(Subtype::User(range)))
 }
 
 fn types_of_constructor(_: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {

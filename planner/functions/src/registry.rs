@@ -221,7 +221,7 @@ impl Registry {
         };
         let fits = |overload: &Overload| {
             overload.args.len() == types.len() && overload.args.iter().zip(types).all(is)
-                || crate::ranges::is_model_for(overload, types)
+                || crate::range_model::is_model_for(&overload.args, types)
         };
         let all = self.named(name);
         all.iter().find(|function| function.overload().is_some_and(fits)).or(all.first())

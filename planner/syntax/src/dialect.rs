@@ -46,7 +46,8 @@ macro_rules! same {
 
 /// Whether `ANY (`, `SOME (` or `ALL (` is so many tokens ahead.
 fn is_quantifier(parser: &Parser, at: usize) -> bool {
-    matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if matches!(word.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL))
+    let Token::Word(word) = &parser.peek_nth_token_ref(at).token else { return false };
+    matches!(word.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL)
         && parser.peek_nth_token_ref(at + 1).token == Token::LParen
 }
 

@@ -1,5 +1,5 @@
-//! `ONLY` before a table, and `*` after one. sqlparser reads neither. The parsed table gets `ONLY` as
-//! a hint, and `*` says nothing.
+//! `ONLY` before a table, and `*` after one. sqlparser reads neither. The parsed table gets `ONLY`
+//! as a hint, and `*` says nothing.
 
 use std::ops::ControlFlow;
 

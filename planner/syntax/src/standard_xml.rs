@@ -25,7 +25,7 @@ const NAMES: [&str; 7] =
     ["xmlelement", "xmlexists", "xmlforest", "xmlparse", "xmlpi", "xmlroot", "xmlserialize"];
 
 /// An identifier as a name of XML. That of a column is escaped `fully`.
-fn escaped_name(name: &str, fully: bool) -> String {
+pub fn escaped_name(name: &str, fully: bool) -> String {
     let mut out = String::new();
     for (at, letter) in name.char_indices() {
         let rest = &name[at..];
@@ -42,7 +42,7 @@ fn escaped_name(name: &str, fully: bool) -> String {
 }
 
 /// The identifier that an escaped name stands for.
-pub(crate) fn unescaped_name(mut name: &str) -> String {
+pub fn unescaped_name(mut name: &str) -> String {
     let mut out = String::new();
     while let Some((before, after)) = name.split_once("_x") {
         let (digits, rest) = after.split_once('_').unwrap_or((after, ""));
@@ -240,18 +240,4 @@ pub(crate) fn predicate(parser: &mut Parser<'_>, operand: &Expr) -> Option<Expr>
     let call = clauses.call(IS_DOCUMENT, vec![operand.clone()]);
     let negated = |expr| Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(expr) };
     Some(if is_negated { Expr::Nested(Box::new(negated(call))) } else { call })
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn a_name_comes_back(name in "[_x:.1 aé€😀]{0,6}", fully: bool) {
-            prop_assert_eq!(unescaped_name(&escaped_name(&name, fully)), name);
-        }
-    }
 }

@@ -9,7 +9,6 @@ use std::borrow::Cow;
 use crate::element::Element;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
-use crate::simple::geometry::Figure;
 use crate::value::{value_bytes, value_from};
 use crate::watchdog::Reported as _;
 use crate::{PgType, binary, text, watchdog};
@@ -320,7 +319,7 @@ pub fn text_of(item: &Datum<'_>, element: PgType) -> SqlResult<String> {
 
 /// What stands between the elements in the text of an array. A `box` has commas outside brackets.
 fn delimiter(element: PgType) -> u8 {
-    if Figure::in_type(element) == Some(Figure::Box) { b';' } else { b',' }
+    if matches!(element, PgType::Simple(ty) if ty.record().name == "box") { b';' } else { b',' }
 }
 
 /// An element's text, in quotes if it could be read as something else.

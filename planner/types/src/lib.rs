@@ -77,6 +77,7 @@ pub mod text;
 pub mod value;
 pub mod watchdog;
 pub mod whole;
+mod xpath;
 pub mod zone;
 
 use std::collections::HashMap;

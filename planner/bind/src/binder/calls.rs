@@ -23,8 +23,7 @@ use quorate_types::names::PUBLIC;
 use quorate_types::{Moment, PgType, Simple};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
-use super::casts::is_assignable;
-use super::catalog_operators::has_listed_operators;
+use super::casts::{is_assignable, type_called};
 use super::collations::plain_array;
 use super::expr::name_parts;
 use super::literals::unknown;
@@ -372,19 +371,7 @@ impl Binder<'_> {
             {
                 Ok(value)
             }
-            (_, [value])
-                if (value.ty == PgType::Unknown
-                    || value.ty.is_string()
-                    || value.ty.typname() == name)
-                    && let Some(ty) =
-                        PgType::by_name(name).filter(|ty| has_listed_operators(*ty)) =>
-            {
-                self.cast(args.remove(0), ty)
-            }
-            (_, [_])
-                if REGISTRY.named(name).is_empty()
-                    && let Some(ty) = PgType::by_name(name) =>
-            {
+            (_, [value]) if let Some(ty) = type_called(name, value.ty) => {
                 self.cast(args.remove(0), ty.without_modifier())
             }
             _ => self.system_call(name, args),

@@ -52,6 +52,15 @@ fn is_moment(text: &str, ty: PgType) -> bool {
         && text.split_whitespace().any(is_word)
 }
 
+/// The type that a call with one argument casts to, as `int4('1')` does.
+pub(super) fn type_called(name: &str, argument: PgType) -> Option<PgType> {
+    let ty = PgType::by_name(name)?;
+    let is_plain =
+        argument == PgType::Unknown || argument.is_string() || argument.typname() == name;
+    let is_cast = is_plain && super::catalog_operators::has_listed_operators(ty);
+    (is_cast || quorate_functions::REGISTRY.named(name).is_empty()).then_some(ty)
+}
+
 impl Binder<'_> {
     pub(super) fn names(&self) -> Names<'_> {
         Names::new(self.context.catalog, &self.reader.path).resolved_if(self.reader.is_resolved)
@@ -188,10 +197,7 @@ impl Binder<'_> {
 
     /// Converts a value for a column.
     pub(super) fn assign(&mut self, expr: Expr, to: PgType, column: &str) -> SqlResult<Expr> {
-        let expr = match self.user_cast(&expr, to, Context::Assignment) {
-            Some(cast) => self.apply_cast(cast, expr)?,
-            None => expr,
-        };
+        let expr = self.assigned_by_user(expr, to)?;
         let expr = if to.uncollated().is_string() { expr } else { self.retyped(expr, to)? };
         if is_assignable(&expr, to, Context::Assignment) {
             return self.convert(expr, to, false);
@@ -256,7 +262,7 @@ impl Binder<'_> {
         if quorate_syntax::standard_json::is_constructor(operand) {
             value = self.json_returned(value, ty)?;
         }
-        if let Some(cast) = self.user_cast(&value, ty, Context::Explicit) {
+        if let Some(cast) = self.user_cast(&value, ty, Context::Explicit)? {
             self.note_cast(operand, target, cast);
             value = self.apply_cast(cast, value)?;
         }

@@ -231,6 +231,12 @@ impl<'a> Binder<'a> {
             _ if symbol == "#=" && RowType::in_type(left.ty).is_some() => {
                 self.populated_from_pairs(left, right)
             }
+            Some(name) if symbol == "||" => {
+                let types = [left.ty, right.ty];
+                let args =
+                    vec![self.concatenated(left, types[1])?, self.concatenated(right, types[0])?];
+                self.call(name, args)
+            }
             Some(name) => self.call(name, vec![left, right]),
             None => Err(no_operator(symbol, &[left, right])),
         }

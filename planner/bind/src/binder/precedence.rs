@@ -125,7 +125,7 @@ impl Contest<'_> {
     fn is_added_function(&self) -> bool {
         let in_plpgsql = Vec::from_iter(built_in::named(self.name));
         if matches!(chosen(&in_plpgsql, (self.name, self.written), self.catalog), Ok(Some(_))) {
-            return true;
+            return PG_PROC.named(self.name).all(|row| row.extension().is_none());
         }
         let is_exact = |types: &[PgType]| {
             self.written.values().map(|value| value.ty.oid()).eq(types.iter().map(PgType::oid))

@@ -1,5 +1,5 @@
-//! `crosstab` and `connectby` of the extension `tablefunc`. A built-in routine returns each row as an
-//! array of texts, which are read as the columns that the caller has listed.
+//! `crosstab` and `connectby` of the extension `tablefunc`. A built-in routine returns each row as
+//! an array of texts, which are read as the columns that the caller has listed.
 
 use quorate_functions::resolve::undefined_function;
 use quorate_types::error::{SqlError, SqlResult};

@@ -18,6 +18,7 @@ use quorate_functions::resolve::common::{Choice, choose};
 use quorate_functions::resolve::undefined_operator;
 use quorate_syntax::objects::parts_of_operator;
 use quorate_types::PgType;
+use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use sqlparser::ast::BinaryOperator;
@@ -182,9 +183,9 @@ impl<'a> Binder<'a> {
         Ok(self.inlined_call(&call, &args).unwrap_or_else(|| self.invocation(call, args)))
     }
 
-    /// The casts of users that apply to a value in a context.
-    fn casts_of(&self, value: &Expr, context: Context) -> impl Iterator<Item = &'a Cast> + use<'a> {
-        let source = self.looks_up().then_some(value.ty);
+    /// The casts of users that apply to a type in a context.
+    fn casts_of(&self, ty: PgType, context: Context) -> impl Iterator<Item = &'a Cast> + use<'a> {
+        let source = self.looks_up().then_some(ty);
         let all = self.context.catalog.casts().map(|(_, cast)| cast);
         all.filter(move |cast| {
             cast.applies_in(context)
@@ -193,8 +194,44 @@ impl<'a> Binder<'a> {
     }
 
     /// The cast of a user that converts a value to a type.
-    pub(super) fn user_cast(&self, value: &Expr, to: PgType, context: Context) -> Option<&'a Cast> {
-        self.casts_of(value, context).find(|cast| RoutineType::of(to.uncollated()) == cast.types[1])
+    ///
+    /// # Errors
+    /// `0A000` if one would have to convert the elements of an array.
+    pub(super) fn user_cast(
+        &self,
+        value: &Expr,
+        to: PgType,
+        context: Context,
+    ) -> SqlResult<Option<&'a Cast>> {
+        let between = |(from, to): (PgType, PgType)| {
+            self.casts_of(from, context)
+                .find(|cast| RoutineType::of(to.uncollated()) == cast.types[1])
+        };
+        let found = between((value.ty, to));
+        if found.is_none() && element_of(value.ty).zip(element_of(to)).and_then(between).is_some() {
+            return Err(SqlError::unsupported("a user's cast of the elements of an array")
+                .with_hint("Cast the results of unnest, and collect them again."));
+        }
+        Ok(found)
+    }
+
+    /// Applies the cast of a user that an assignment would, if there is one.
+    pub(super) fn assigned_by_user(&mut self, value: Expr, to: PgType) -> SqlResult<Expr> {
+        match self.user_cast(&value, to, Context::Assignment)? {
+            Some(cast) => self.apply_cast(cast, value),
+            None => Ok(value),
+        }
+    }
+
+    /// An operand of `||`, which casts a value to text if the other operand is one.
+    pub(super) fn concatenated(&mut self, value: Expr, other: PgType) -> SqlResult<Expr> {
+        let meets_text = other == PgType::Unknown || other.is_string();
+        match self.user_cast(&value, PgType::Text, Context::Explicit)? {
+            Some(cast) if meets_text && element_of(value.ty).is_none() => {
+                self.apply_cast(cast, value)
+            }
+            _ => Ok(value),
+        }
     }
 
     /// Converts a value to the target of a cast, without a modifier.
@@ -213,8 +250,9 @@ impl<'a> Binder<'a> {
         values: Vec<Expr>,
         bind: impl Fn(&mut Self, Vec<Expr>) -> SqlResult<Expr>,
     ) -> SqlResult<Expr> {
-        let of_value =
-            |(place, value)| self.casts_of(value, Context::Implicit).map(move |cast| (place, cast));
+        let of_value = |(place, value): (usize, &Expr)| {
+            self.casts_of(value.ty, Context::Implicit).map(move |cast| (place, cast))
+        };
         let casts = Vec::from_iter(values.iter().enumerate().flat_map(of_value));
         if casts.is_empty() {
             return bind(self, values);

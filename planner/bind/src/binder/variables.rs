@@ -225,6 +225,7 @@ impl<'a> Binder<'a> {
 
     /// Converts a value as an assignment to a variable does: by its text, if there is no cast.
     pub(super) fn coerced(&mut self, mut value: Expr, to: &Declared) -> SqlResult<Expr> {
+        value = self.assigned_by_user(value, to.ty)?;
         let are_rows = [value.ty, to.ty].iter().all(|ty| RowType::in_type(*ty).is_some());
         if !are_rows && !is_assignable(&value, to.ty, Context::Assignment) {
             value = self.convert(value, PgType::Text, false)?;

@@ -62,7 +62,7 @@ impl Resolver<'_> {
             }
         }
         rewrite::prepare(&mut statement, sql.len());
-        let (notes, needs) = match self.binder().noted_statement(&statement) {
+        let (notes, needs) = match self.given(|binder| binder.noted_statement(&statement)) {
             // A feature that Quorate lacks is refused by the call, so that a schema still loads.
             Err(error) if is_unsupported(&error) => {
                 return self

@@ -89,6 +89,14 @@ impl<'a> Resolver<'a> {
         self.variables.into_iter().fold(binder, Binder::with_variables)
     }
 
+    /// Binds the text that is given. After a rename that is a stored one, which must not come to
+    /// mean a cast or a type that has been created since. An old release may have left it
+    /// unresolved.
+    fn given<T>(&self, bind: impl Fn(Binder<'a>) -> SqlResult<T>) -> SqlResult<T> {
+        let stored = self.renamed.and_then(|_| bind(self.binder().without_path()).ok());
+        stored.map_or_else(|| bind(self.binder()), Ok)
+    }
+
     fn check_schemas(&self, objects: impl IntoIterator<Item = ObjectId>) -> SqlResult<()> {
         let (Some(author), catalog) = (self.author, self.context.catalog) else { return Ok(()) };
         objects.into_iter().try_for_each(|id| match catalog.name_by_id(id) {
@@ -132,13 +140,15 @@ impl<'a> Resolver<'a> {
         let mut query = tree::query(sql)?;
         let mut length = sql.len();
         if ["json_", "xml"].iter().any(|word| sql.to_ascii_lowercase().contains(word)) {
-            // The tokens that spell SQL/JSON and SQL/XML share one place, and notes need one for each.
+            // The tokens that spell SQL/JSON and SQL/XML share one place, and notes need one for
+            // each.
             let spelled = query.to_sql();
             query = tree::query(&spelled)?;
             length = spelled.len();
         }
         rewrite::prepare(&mut *query, length);
-        let (original, notes, _) = self.binder().within_view(known).noted_query(&query)?;
+        let (original, notes, _) =
+            self.given(|binder| binder.within_view(known).noted_query(&query))?;
         self.check_schemas(notes.objects())?;
         self.check_types(notes.user_types.values().copied())?;
         self.check_sequences(&notes)?;
@@ -196,7 +206,8 @@ impl<'a> Resolver<'a> {
         let mut expr = inner.clone();
         let settings = stated.unwrap_or_else(style::current);
         rewrite::prepare(&mut expr, sql.len());
-        let (original, notes) = style::with(settings, || self.binder().noted(&expr, table, role))?;
+        let (original, notes) =
+            style::with(settings, || self.given(|binder| binder.noted(&expr, table, role)))?;
         self.check_schemas(notes.objects())?;
         self.check_types(notes.user_types.values().copied())?;
         let read = settings::read_by(&original).into_iter().filter(|read| read.is_recorded());

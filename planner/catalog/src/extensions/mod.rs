@@ -87,7 +87,8 @@ pub static AVAILABLE: [Extension; 20] = [
 pub(crate) const SMALL: [&str; 6] =
     ["cube", "earthdistance", "fuzzystrmatch", "intarray", "moddatetime", "tablefunc"];
 
-/// The functions of extensions that the registry lacks, because they run statements or are triggers.
+/// The functions of extensions that the registry lacks, because they run statements or are
+/// triggers.
 pub const UNREGISTERED: [&str; 4] =
     ["connectby", "crosstab", crate::triggers::MODDATETIME, "normal_rand"];
 

@@ -9,17 +9,30 @@ use quorate_types::names::QualifiedName;
 use quorate_types::simple::{Simple, is_of_extension};
 
 use super::{Names, is_temporary};
-use crate::extensions;
 use crate::roles::On;
+use crate::routines::RoutineType;
 use crate::schemas::PG_CATALOG;
+use crate::{CatalogSnapshot, TypeDef, extensions};
 
 /// Whether a user's type may be older than the built-in one of this name.
-fn is_recent(name: &str) -> bool {
-    use Simple::{AclItem, Cube, Earth, Figure, Lsn, QueryInt, RefCursor, Reg, Tid, Xid};
-    matches!(
-        Simple::by_name(name),
-        Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor | Figure(_) | Cube | Earth | QueryInt)
-    )
+fn is_recent(name: &str, is_resolved: bool) -> bool {
+    use Simple::{AclItem, Figure, Lsn, RefCursor, Reg, Tid, Xid, Xml};
+    match Simple::by_name(name) {
+        // Earlier releases have stored such a name without its schema.
+        Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor) => true,
+        Some(Figure(_) | Xml) => !is_resolved,
+        _ => false,
+    }
+}
+
+/// Whether a use of a type can run code that an ordinary role has chosen.
+fn runs_foreign_code(def: &TypeDef, catalog: &CatalogSnapshot) -> bool {
+    let access = catalog.access();
+    let casts = catalog.casts().flat_map(|(_, cast)| &cast.types);
+    let mut served = casts.chain(catalog.operators().flat_map(|(_, of)| &of.operands));
+    let has_code = def.domain().is_some()
+        || served.any(|ty| matches!(ty, RoutineType::Defined { id, .. } if *id == def.id));
+    has_code && !access.is_superuser(access.owner(On::Object(def.id)))
 }
 
 /// Whether a column can have a built-in type of this name.
@@ -57,19 +70,22 @@ impl Names<'_> {
         let catalog = self.catalog?;
         let extension = is_of_extension(local).then(|| extensions::of_type(local)).flatten();
         let def = catalog.user_type(&full);
+        // Tables have had these names before the extensions came.
+        let is_table =
+            matches!(local, "cube" | "earth" | "query_int") && catalog.row_type(&full).is_some();
         let is_meant = match parts {
+            [_] if is_table => {
+                !self.is_resolved && self.comes_first(extension, full.schema()) != Some(true)
+            }
             [_] => def.is_some_and(|def| {
-                let access = catalog.access();
-                // Only a domain runs code.
-                let is_harmless = || {
-                    def.domain().is_none() || access.is_superuser(access.owner(On::Object(def.id)))
-                };
-                // Earlier releases have stored such a name without its schema.
-                is_recent(local) && is_harmless()
+                is_recent(local, self.is_resolved)
+                    && !is_temporary(full.schema())
+                    && !runs_foreign_code(def, catalog)
                     || !self.is_resolved && self.comes_first(extension, full.schema()) != Some(true)
             }),
             _ => {
                 def.is_some()
+                    || is_table
                     || full.schema() != PG_CATALOG && !catalog.qualifies(full.schema(), extension)
             }
         };

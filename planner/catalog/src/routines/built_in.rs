@@ -62,6 +62,7 @@ fn definition(id: u64, text: &str) -> Option<RoutineDef> {
     def.properties.is_strict = true;
     for flag in flags.split_terminator(' ') {
         match flag {
+            "set" => def.returns_set = true,
             "stable" => def.properties.volatility = Volatility::Stable,
             "definer" => {
                 def.properties.is_security_definer = true;

@@ -192,8 +192,12 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     let numbers: Result<Vec<i64>, _> = modifiers.iter().map(|m| m.parse()).collect();
     let found = PgType::with_modifiers(&last, &numbers.map_err(|_| undefined())?)?;
     let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
-    let is_defined =
-        || user_type_name(name, names).is_some_and(|name| cast_target(&name, names).is_some());
+    let is_row =
+        |name: &QualifiedName| names.catalog().map(|catalog| catalog.row_type(name).is_some());
+    let is_defined = || {
+        user_type_name(name, names)
+            .is_some_and(|name| cast_target(&name, names).is_some() || is_row(&name) == Some(true))
+    };
     if let Some(found) = found.filter(|_| !is_defined()) {
         return Ok(found);
     }
@@ -202,7 +206,7 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
         return Err(SqlError::unsupported(format_args!("the type {last}")));
     }
     let name = object_name(name, names)?;
-    let is_row = names.catalog().map(|catalog| catalog.row_type(&name).is_some());
+    let is_row = is_row(&name);
     match cast_target(&name, names) {
         Some(found) if modifiers.is_empty() => Ok(found),
         _ if is_row == Some(true) => Err(SqlError::unsupported("the type of a table's rows")),

@@ -132,7 +132,9 @@ fn merge(column: &mut ColumnDef, sources: &[&ColumnDef], is_declared: bool) -> S
         column.computed_in = quorate_catalog::meanings::CURRENT;
     } else if column.default.is_none() && column.generated.is_none() {
         let plain = sources.iter().filter(|source| source.identity.is_none());
-        let mut defaults = plain.filter_map(|source| source.default.as_ref());
+        let mut defaults = plain
+            .filter_map(|source| source.default.as_ref())
+            .filter(|default| !default.sql.eq_ignore_ascii_case("null"));
         column.default = defaults.next().cloned();
         if defaults.any(|other| Some(other) != column.default.as_ref()) {
             let message = format!("column \"{name}\" inherits conflicting default values");

@@ -21,7 +21,7 @@ use crate::tables::{Alteration, Inheritable, NewColumn, TableOp};
 pub(super) struct Descent<'a> {
     /// The altered table as it was, and as it will be.
     root: (&'a TableDef, &'a TableDef),
-    /// Its catalog has the altered table as it will be.
+    /// The catalog of this build has the altered table as it will be.
     build: &'a Build<'a>,
     is_only: bool,
     /// Each after its parents, with its alterations so far.

@@ -17,7 +17,7 @@ use quorate_types::error::{SqlError, SqlState};
 use crate::tables::Inheritable;
 
 impl Inheritable {
-    /// Those of a table, each with whether only its parents have declared it.
+    /// The columns and checks of a table, each with whether only its parents have declared it.
     fn all_of(table: &TableDef) -> impl Iterator<Item = (Self, bool)> {
         let column =
             |of: &ColumnDef| (Self::Column(of.name.clone()), of.recorded.is_only_inherited);

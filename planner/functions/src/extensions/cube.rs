@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 use std::f64::consts::PI;
 
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::cube::{Cube, DIMENSIONS_MAX, EARTH_RADIUS};
-use quorate_types::{PgType, Simple};
 
 use crate::call::Call;
 use crate::geometry::Point;
@@ -28,45 +28,55 @@ impl Outcome for Cube {
     }
 }
 
-/// The casts between `cube` and `earth`.
-pub(crate) fn cast(bytes: &[u8], to: Simple) -> SqlResult<Datum<'static>> {
-    let cube = Cube::from_bytes(bytes)?;
-    if to == Simple::Earth { cube.on_earth().datum() } else { cube.datum() }
-}
-
 pub(super) fn define(all: &mut Registry) {
     functions! { all;
         "cube(float8) cube" => |x: f64| Cube(vec![[x; 2]]);
         "cube(float8, float8) cube" => |x: f64, y: f64| Cube(vec![[x, y]]);
-        "cube(float8[]) cube" => |point: Vec<f64>| Cube(point.into_iter().map(|x| [x; 2]).collect());
+        "cube(float8[]) cube" =>
+            |point: Vec<f64>| Cube(point.into_iter().map(|x| [x; 2]).collect());
         "cube(float8[], float8[]) cube" => |a: Vec<f64>, b: Vec<f64>| match a.len() == b.len() {
             true => Ok(Cube(a.into_iter().zip(b).map(<[f64; 2]>::from).collect())),
             false => Err(wrong_place("UR and LL arrays must be of same length")),
         };
         "cube(cube, float8) cube" => |cube: Cube, x: f64| Cube([cube.0, vec![[x; 2]]].concat());
-        "cube(cube, float8, float8) cube" => |cube: Cube, x: f64, y: f64| Cube([cube.0, vec![[x, y]]].concat());
+        "cube(cube, float8, float8) cube" =>
+            |cube: Cube, x: f64, y: f64| Cube([cube.0, vec![[x, y]]].concat());
         "cube_dim(cube) int4" => |cube: Cube| cube.0.len();
         "cube_is_point(cube) bool" => |cube: Cube| cube.is_point();
-        "cube_size(cube) float8" => |cube: Cube| cube.0.iter().map(|[a, b]| (a - b).abs()).reduce(|a, b| a * b).unwrap_or(0.0);
-        "cube_ll_coord(cube, int4) float8" => |cube: Cube, number: i32| cube.extent(place(number))[0];
-        "cube_ur_coord(cube, int4) float8" => |cube: Cube, number: i32| cube.extent(place(number))[1];
+        "cube_size(cube) float8" => |cube: Cube| {
+            cube.0.iter().map(|[a, b]| (a - b).abs()).reduce(|a, b| a * b).unwrap_or(0.0)
+        };
+        "cube_ll_coord(cube, int4) float8" =>
+            |cube: Cube, number: i32| cube.extent(place(number))[0];
+        "cube_ur_coord(cube, int4) float8" =>
+            |cube: Cube, number: i32| cube.extent(place(number))[1];
         "cube_coord(cube, int4) float8" => |cube: Cube, number: i32| {
             checked(&cube, number).map(|at| cube.0[at % cube.0.len()][at / cube.0.len()])
         };
         "cube_coord_llur(cube, int4) float8" => |cube: Cube, number: i32| bound(&cube, number);
         "cube_subset(cube, int4[]) cube" => |cube: Cube, numbers: Vec<i32>| {
             let chosen = numbers.into_iter().map(|number| cube.0.get(place(number)).copied());
-            chosen.collect::<Option<_>>().map(Cube).ok_or_else(|| wrong_place("Index out of bounds"))
+            chosen
+                .collect::<Option<_>>()
+                .map(Cube)
+                .ok_or_else(|| wrong_place("Index out of bounds"))
         };
-        "cube_enlarge(cube, float8, int4) cube" => |cube: Cube, by: f64, count: i32| enlarged(&cube, by, count);
-        "cube_union(cube, cube) cube" => |a: Cube, b: Cube| Cube(extents(&a, &b).map(|[a, b]| [a[0].min(b[0]), a[1].max(b[1])]).collect());
-        "cube_inter(cube, cube) cube" => |a: Cube, b: Cube| Cube(extents(&a, &b).map(|[a, b]| [a[0].max(b[0]), a[1].min(b[1])]).collect());
+        "cube_enlarge(cube, float8, int4) cube" =>
+            |cube: Cube, by: f64, count: i32| enlarged(&cube, by, count);
+        "cube_union(cube, cube) cube" => |a: Cube, b: Cube| {
+            Cube(extents(&a, &b).map(|[a, b]| [a[0].min(b[0]), a[1].max(b[1])]).collect())
+        };
+        "cube_inter(cube, cube) cube" => |a: Cube, b: Cube| {
+            Cube(extents(&a, &b).map(|[a, b]| [a[0].max(b[0]), a[1].min(b[1])]).collect())
+        };
         "cube_overlap(cube, cube) bool" => |a: Cube, b: Cube| gaps(&a, &b).all(|gap| gap == 0.0);
         "cube_contains(cube, cube) bool" => |a: Cube, b: Cube| contains(&a, &b);
         "cube_contained(cube, cube) bool" => |a: Cube, b: Cube| contains(&b, &a);
         "cube_distance(cube, cube) float8" => |a: Cube, b: Cube| distance(&a, &b);
-        "distance_taxicab(cube, cube) float8" => |a: Cube, b: Cube| gaps(&a, &b).fold(0.0, |sum, gap| sum + gap);
-        "distance_chebyshev(cube, cube) float8" => |a: Cube, b: Cube| gaps(&a, &b).fold(0.0, f64::max);
+        "distance_taxicab(cube, cube) float8" =>
+            |a: Cube, b: Cube| gaps(&a, &b).fold(0.0, |sum, gap| sum + gap);
+        "distance_chebyshev(cube, cube) float8" =>
+            |a: Cube, b: Cube| gaps(&a, &b).fold(0.0, f64::max);
     }
     all.add(
         [
@@ -89,7 +99,8 @@ fn define_earth(all: &mut Registry) {
             let point = [across * east.cos(), across * east.sin(), EARTH_RADIUS * north.sin()];
             Cube(point.map(|x| [x; 2]).into()).on_earth()
         };
-        "latitude(earth) float8" => |at: Cube| degrees((at.extent(2)[0] / EARTH_RADIUS).clamp(-1.0, 1.0).asin());
+        "latitude(earth) float8" =>
+            |at: Cube| degrees((at.extent(2)[0] / EARTH_RADIUS).clamp(-1.0, 1.0).asin());
         "longitude(earth) float8" => |at: Cube| degrees(at.extent(1)[0].atan2(at.extent(0)[0]));
         "earth_distance(earth, earth) float8" => |a: Cube, b: Cube| arc(distance(&a, &b));
         "earth_box(earth, float8) cube" => |at: Cube, radius: f64| enlarged(&at, chord(radius), 3);

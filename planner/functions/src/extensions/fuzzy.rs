@@ -16,13 +16,16 @@ const CODE_LENGTH: usize = 4;
 pub(super) fn define(all: &mut Registry) {
     functions! { all;
         "levenshtein(text, text) int4" => |a: String, b: String| distance([&a, &b], [1; 3], -1);
-        "levenshtein(text, text, int4, int4, int4) int4" => |a: String, b: String, insertion: i32, deletion: i32, substitution: i32| {
-            distance([&a, &b], [insertion, deletion, substitution], -1)
-        };
-        "levenshtein_less_equal(text, text, int4) int4" => |a: String, b: String, most: i32| distance([&a, &b], [1; 3], most);
-        "levenshtein_less_equal(text, text, int4, int4, int4, int4) int4" => |a: String, b: String, insertion: i32, deletion: i32, substitution: i32, most: i32| {
-            distance([&a, &b], [insertion, deletion, substitution], most)
-        };
+        "levenshtein(text, text, int4, int4, int4) int4" =>
+            |a: String, b: String, insertion: i32, deletion: i32, substitution: i32| {
+                distance([&a, &b], [insertion, deletion, substitution], -1)
+            };
+        "levenshtein_less_equal(text, text, int4) int4" =>
+            |a: String, b: String, most: i32| distance([&a, &b], [1; 3], most);
+        "levenshtein_less_equal(text, text, int4, int4, int4, int4) int4" =>
+            |a: String, b: String, insertion: i32, deletion: i32, substitution: i32, most: i32| {
+                distance([&a, &b], [insertion, deletion, substitution], most)
+            };
         "soundex|text_soundex(text) text" => |word: String| soundex(&word);
         "difference(text, text) int4" => |a: String, b: String| {
             let [a, b] = [soundex(&a), soundex(&b)];

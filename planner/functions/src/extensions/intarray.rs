@@ -29,20 +29,31 @@ pub(super) fn define(all: &mut Registry) {
         "intset(int4) int4[]" => |number: i32| vec![number];
         "sort|sort_asc(int4[]) int4[]" => |array: Vec<i32>| sorted(array, "asc");
         "sort_desc(int4[]) int4[]" => |array: Vec<i32>| sorted(array, "desc");
-        "sort(int4[], text) int4[]" => |array: Vec<i32>, direction: String| sorted(array, &direction);
-        "uniq(int4[]) int4[]" => |array: Vec<i32>| Vec::from_iter(array.chunk_by(i32::eq).map(|run| run[0]));
-        "idx(int4[], int4) int4" => |array: Vec<i32>, number: i32| array.iter().position(|item| *item == number).map_or(0, |at| at + 1);
+        "sort(int4[], text) int4[]" =>
+            |array: Vec<i32>, direction: String| sorted(array, &direction);
+        "uniq(int4[]) int4[]" =>
+            |array: Vec<i32>| Vec::from_iter(array.chunk_by(i32::eq).map(|run| run[0]));
+        "idx(int4[], int4) int4" => |array: Vec<i32>, number: i32| {
+            array.iter().position(|item| *item == number).map_or(0, |at| at + 1)
+        };
         "subarray(int4[], int4) int4[]" => |array: Vec<i32>, start: i32| part(&array, start, 0);
-        "subarray(int4[], int4, int4) int4[]" => |array: Vec<i32>, start: i32, length: i32| part(&array, start, length);
-        "intarray_push_elem(int4[], int4) int4[]" => |array: Vec<i32>, number: i32| [array, vec![number]].concat();
+        "subarray(int4[], int4, int4) int4[]" =>
+            |array: Vec<i32>, start: i32, length: i32| part(&array, start, length);
+        "intarray_push_elem(int4[], int4) int4[]" =>
+            |array: Vec<i32>, number: i32| [array, vec![number]].concat();
         "intarray_push_array(int4[], int4[]) int4[]" => |a: Vec<i32>, b: Vec<i32>| [a, b].concat();
-        "intarray_del_elem(int4[], int4) int4[]" => |array: Vec<i32>, number: i32| Vec::from_iter(array.into_iter().filter(|item| *item != number));
-        "intset_union_elem(int4[], int4) int4[]" => |array: Vec<i32>, number: i32| set([array, vec![number]].concat());
+        "intarray_del_elem(int4[], int4) int4[]" => |array: Vec<i32>, number: i32| {
+            Vec::from_iter(array.into_iter().filter(|item| *item != number))
+        };
+        "intset_union_elem(int4[], int4) int4[]" =>
+            |array: Vec<i32>, number: i32| set([array, vec![number]].concat());
         "_int_union(int4[], int4[]) int4[]" => |a: Vec<i32>, b: Vec<i32>| set([a, b].concat());
         "_int_inter(int4[], int4[]) int4[]" => |a: Vec<i32>, b: Vec<i32>| sifted(a, b, true);
         "intset_subtract(int4[], int4[]) int4[]" => |a: Vec<i32>, b: Vec<i32>| sifted(a, b, false);
-        "boolop(int4[], query_int) bool" => |array: Vec<i32>, query: Condition| query.holds(&set(array));
-        "rboolop(query_int, int4[]) bool" => |query: Condition, array: Vec<i32>| query.holds(&set(array));
+        "boolop(int4[], query_int) bool" =>
+            |array: Vec<i32>, query: Condition| query.holds(&set(array));
+        "rboolop(query_int, int4[]) bool" =>
+            |query: Condition, array: Vec<i32>| query.holds(&set(array));
     }
 }
 

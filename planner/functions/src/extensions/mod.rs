@@ -1,7 +1,7 @@
 //! Functions and operators of the extensions.
 
 mod ciphers;
-pub(crate) mod cube;
+mod cube;
 mod fuzzy;
 pub(crate) mod hstore;
 mod intarray;

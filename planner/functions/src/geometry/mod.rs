@@ -6,7 +6,6 @@ mod figures;
 
 use std::f64::consts::SQRT_2;
 
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::geometry::{Figure, TOLERANCE, is_near};
@@ -16,8 +15,7 @@ use self::figures::{
     Circle, Line, Path, Polygon, Rectangle, Segment, is_at_most, is_less, product, quotient,
 };
 use crate::call::Call;
-use crate::cast::Context;
-use crate::registry::{Code, REGISTRY, Registry};
+use crate::registry::Registry;
 use crate::typed::{Argument, Outcome, functions};
 
 /// The function of a subscript, as in `p[0]`.
@@ -37,30 +35,6 @@ pub(crate) fn define(all: &mut Registry) {
     .for_each(|define| define(all));
 }
 
-/// The least context in which one type is cast to another.
-pub(crate) fn cast_context(from: Figure, to: Figure) -> Option<Context> {
-    use Figure::{Box, Circle, Path, Point, Polygon, Segment};
-    match (from, to) {
-        (Point, Box) | (Path | Box, Polygon) | (Polygon, Path) => Some(Context::Assignment),
-        (Segment | Box | Polygon | Circle, Point)
-        | (Box, Segment | Circle)
-        | (Polygon, Box | Circle)
-        | (Circle, Box | Polygon) => Some(Context::Explicit),
-        _ => None,
-    }
-}
-
-/// Casts a value by the function that has the name of the target.
-pub(crate) fn cast(value: &Datum<'_>, from: PgType, to: PgType) -> SqlResult<Datum<'static>> {
-    match REGISTRY.find(to.typname(), &[from]) {
-        _ if from == to => Ok(quorate_types::keyenc::owned(value.clone())),
-        Some(crate::registry::Function { name, code: Code::Row(code), .. }) => {
-            code(&Call { name, types: &[from], ret: to }, std::slice::from_ref(value))
-        }
-        _ => Err(SqlError::internal("a cast without a function")),
-    }
-}
-
 fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
@@ -72,13 +46,15 @@ fn part<T: Copy>(all: &[T], place: i32) -> Option<T> {
 fn conversions(all: &mut Registry) {
     functions! { all;
         "point(float8, float8) point" => |x: f64, y: f64| Point { x, y };
-        ["point|center|box_center(box) point", "point|lseg_center(lseg) point"] => |ends: Segment| ends.0.middle(ends.1);
+        ["point|center|box_center(box) point", "point|lseg_center(lseg) point"] =>
+            |ends: Segment| ends.0.middle(ends.1);
         "point|center|circle_center(circle) point" => |circle: Circle| circle.center;
         "point|poly_center(polygon) point" => |polygon: Path| polygon.circle().center;
         "box(point, point) box" => |high: Point, low: Point| Rectangle { high, low };
         ["box(point) box", "box(polygon) box"] => |bounds: Rectangle| bounds;
         "box(circle) box" => |circle: Circle| circle.center.square(circle.radius / SQRT_2);
-        "bound_box(box, box) box" => |a: Rectangle, b: Rectangle| Rectangle::around(&[a.high, a.low, b.high, b.low]);
+        "bound_box(box, box) box" =>
+            |a: Rectangle, b: Rectangle| Rectangle::around(&[a.high, a.low, b.high, b.low]);
         "lseg(point, point) lseg" => |from: Point, to: Point| Segment(from, to);
         "lseg|diagonal(box) lseg" => |corners: Segment| corners;
         "line(point, point) line" => |from: Point, to: Point| match from.is_near(to) {
@@ -86,7 +62,8 @@ fn conversions(all: &mut Registry) {
             false => Ok(Segment(from, to).line()),
         };
         "circle(point, float8) circle" => |center: Point, radius: f64| Circle { center, radius };
-        "circle(box) circle" => |of: Rectangle| Circle { center: of.center(), radius: of.center().distance(of.high) };
+        "circle(box) circle" =>
+            |of: Rectangle| Circle { center: of.center(), radius: of.center().distance(of.high) };
         "circle(polygon) circle" => |polygon: Path| polygon.circle();
         "polygon(box) polygon" => |of: Rectangle| Polygon(of.corners().into());
         "polygon(circle) polygon" => |circle: Circle| circle.polygon(12);
@@ -99,7 +76,8 @@ fn conversions(all: &mut Registry) {
         "popen(path) path" => |path: Path| Path { is_open: true, ..path };
         "pg_figure_part(point, int4) float8" => |of: Point, at: i32| part(&[of.x, of.y], at);
         "pg_figure_part(line, int4) float8" => |of: Line, at: i32| part(&[of.a, of.b, of.c], at);
-        ["pg_figure_part(box, int4) point", "pg_figure_part(lseg, int4) point"] => |of: Path, at: i32| part(&of.points, at);
+        ["pg_figure_part(box, int4) point", "pg_figure_part(lseg, int4) point"] =>
+            |of: Path, at: i32| part(&of.points, at);
     }
 }
 
@@ -113,8 +91,10 @@ fn measures(all: &mut Registry) {
         "radius(circle) float8" => |of: Circle| of.radius;
         "diameter(circle) float8" => |of: Circle| 2.0 * of.radius;
         "length|lseg_length(lseg) float8" => |of: Segment| of.length();
-        "length|path_length(path) float8" => |of: Path| of.segments().fold(0.0, |sum, segment| sum + segment.length());
-        ["npoints|path_npoints(path) int4", "npoints|poly_npoints(polygon) int4"] => |of: Path| of.points.len();
+        "length|path_length(path) float8" =>
+            |of: Path| of.segments().fold(0.0, |sum, segment| sum + segment.length());
+        ["npoints|path_npoints(path) int4", "npoints|poly_npoints(polygon) int4"] =>
+            |of: Path| of.points.len();
         "isopen(path) bool" => |of: Path| of.is_open;
         "isclosed(path) bool" => |of: Path| !of.is_open;
         "slope(point, point) float8" => |from: Point, to: Point| Segment(from, to).slope();
@@ -229,28 +209,34 @@ fn found((distance, point): contacts::Nearest) -> Option<Point> {
 fn distances(all: &mut Registry) {
     functions! { all;
         "point_distance(point, point) float8" => |a: Point, b: Point| a.distance(b);
-        "box_distance(box, box) float8" => |a: Rectangle, b: Rectangle| a.center().distance(b.center());
+        "box_distance(box, box) float8" =>
+            |a: Rectangle, b: Rectangle| a.center().distance(b.center());
         "circle_distance(circle, circle) float8" => |a: Circle, b: Circle| {
             beyond(Circle { radius: a.radius + b.radius, ..a }, a.center.distance(b.center))
         };
         "line_distance(line, line) float8" => |a: Line, b: Line| a.distance(b);
         "lseg_distance(lseg, lseg) float8" => |a: Segment, b: Segment| a.nearest_to_segment(b).0;
         "path_distance(path, path) float8" => |a: Path, b: Path| a.distance(&b);
-        "poly_distance(polygon, polygon) float8" => |a: Path, b: Path| if a.overlaps(&b) { Some(0.0) } else { a.distance(&b) };
+        "poly_distance(polygon, polygon) float8" =>
+            |a: Path, b: Path| if a.overlaps(&b) { Some(0.0) } else { a.distance(&b) };
         "dist_pb(point, box) float8" => |point: Point, of: Rectangle| of.nearest_to(point).0;
         "dist_bp(box, point) float8" => |of: Rectangle, point: Point| of.nearest_to(point).0;
         "dist_pl(point, line) float8" => |point: Point, of: Line| of.nearest_to(point).0;
         "dist_lp(line, point) float8" => |of: Line, point: Point| of.nearest_to(point).0;
         "dist_ps(point, lseg) float8" => |point: Point, of: Segment| of.nearest_to(point).0;
         "dist_sp(lseg, point) float8" => |of: Segment, point: Point| of.nearest_to(point).0;
-        "dist_pc(point, circle) float8" => |point: Point, of: Circle| beyond(of, point.distance(of.center));
-        "dist_cpoint(circle, point) float8" => |of: Circle, point: Point| beyond(of, point.distance(of.center));
+        "dist_pc(point, circle) float8" =>
+            |point: Point, of: Circle| beyond(of, point.distance(of.center));
+        "dist_cpoint(circle, point) float8" =>
+            |of: Circle, point: Point| beyond(of, point.distance(of.center));
         "dist_ppath(point, path) float8" => |point: Point, of: Path| of.edge_distance(point);
         "dist_pathp(path, point) float8" => |of: Path, point: Point| of.edge_distance(point);
         "dist_ppoly(point, polygon) float8" => |point: Point, of: Path| of.area_distance(point);
         "dist_polyp(polygon, point) float8" => |of: Path, point: Point| of.area_distance(point);
-        "dist_cpoly(circle, polygon) float8" => |a: Circle, b: Path| beyond(a, b.area_distance(a.center));
-        "dist_polyc(polygon, circle) float8" => |a: Path, b: Circle| beyond(b, a.area_distance(b.center));
+        "dist_cpoly(circle, polygon) float8" =>
+            |a: Circle, b: Path| beyond(a, b.area_distance(a.center));
+        "dist_polyc(polygon, circle) float8" =>
+            |a: Path, b: Circle| beyond(b, a.area_distance(b.center));
         "dist_sl(lseg, line) float8" => |a: Segment, b: Line| a.nearest_to_line(b).0;
         "dist_ls(line, lseg) float8" => |a: Line, b: Segment| b.nearest_to_line(a).0;
         "dist_sb(lseg, box) float8" => |a: Segment, b: Rectangle| b.distance_to(a);
@@ -276,19 +262,26 @@ fn relations_of_areas(all: &mut Registry) {
         "box_contain_pt(box, point) bool" => |of: Rectangle, point: Point| of.has(point);
         "on_pb(point, box) bool" => |point: Point, of: Rectangle| of.has(point);
         "circle_same(circle, circle) bool" => |a: Circle, b: Circle| {
-            (is_near(a.radius, b.radius) || a.radius.is_nan() && b.radius.is_nan()) && a.center.is_near(b.center)
+            (is_near(a.radius, b.radius) || a.radius.is_nan() && b.radius.is_nan())
+                && a.center.is_near(b.center)
         };
-        "circle_overlap(circle, circle) bool" => |a: Circle, b: Circle| is_at_most(a.center.distance(b.center), a.radius + b.radius, TOLERANCE);
+        "circle_overlap(circle, circle) bool" => |a: Circle, b: Circle| {
+            is_at_most(a.center.distance(b.center), a.radius + b.radius, TOLERANCE)
+        };
         "circle_contain(circle, circle) bool" => |a: Circle, b: Circle| circle_contains(a, b);
         "circle_contained(circle, circle) bool" => |a: Circle, b: Circle| circle_contains(b, a);
-        "circle_contain_pt(circle, point) bool" => |of: Circle, point: Point| of.center.distance(point) <= of.radius;
-        "pt_contained_circle(point, circle) bool" => |point: Point, of: Circle| of.center.distance(point) <= of.radius;
+        "circle_contain_pt(circle, point) bool" =>
+            |of: Circle, point: Point| of.center.distance(point) <= of.radius;
+        "pt_contained_circle(point, circle) bool" =>
+            |point: Point, of: Circle| of.center.distance(point) <= of.radius;
         "poly_same(polygon, polygon) bool" => |a: Path, b: Path| a.is_same(&b);
         "poly_overlap(polygon, polygon) bool" => |a: Path, b: Path| a.overlaps(&b);
         "poly_contain(polygon, polygon) bool" => |a: Path, b: Path| a.contains(&b);
         "poly_contained(polygon, polygon) bool" => |a: Path, b: Path| b.contains(&a);
-        ["poly_contain_pt(polygon, point) bool", "path_contain_pt(path, point) bool"] => |of: Path, point: Point| of.has(point);
-        ["pt_contained_poly(point, polygon) bool", "on_ppath(point, path) bool"] => |point: Point, of: Path| of.has(point);
+        ["poly_contain_pt(polygon, point) bool", "path_contain_pt(path, point) bool"] =>
+            |of: Path, point: Point| of.has(point);
+        ["pt_contained_poly(point, polygon) bool", "on_ppath(point, path) bool"] =>
+            |point: Point, of: Path| of.has(point);
         "path_inter(path, path) bool" => |a: Path, b: Path| a.crosses(&b);
     }
 }
@@ -299,10 +292,14 @@ fn relations_of_lines(all: &mut Registry) {
         "isvertical|point_vert(point, point) bool" => |a: Point, b: Point| is_near(a.x, b.x);
         "ishorizontal|lseg_horizontal(lseg) bool" => |of: Segment| is_near(of.0.y, of.1.y);
         "isvertical|lseg_vertical(lseg) bool" => |of: Segment| is_near(of.0.x, of.1.x);
-        "isparallel|lseg_parallel(lseg, lseg) bool" => |a: Segment, b: Segment| is_near(a.slope(), b.slope());
-        "isperp|lseg_perp(lseg, lseg) bool" => |a: Segment, b: Segment| is_near(a.slope(), b.cross_slope());
-        ["lseg_eq(lseg, lseg) bool", "box_same(box, box) bool"] => |a: Segment, b: Segment| a.0.is_near(b.0) && a.1.is_near(b.1);
-        "lseg_ne(lseg, lseg) bool" => |a: Segment, b: Segment| !a.0.is_near(b.0) || !a.1.is_near(b.1);
+        "isparallel|lseg_parallel(lseg, lseg) bool" =>
+            |a: Segment, b: Segment| is_near(a.slope(), b.slope());
+        "isperp|lseg_perp(lseg, lseg) bool" =>
+            |a: Segment, b: Segment| is_near(a.slope(), b.cross_slope());
+        ["lseg_eq(lseg, lseg) bool", "box_same(box, box) bool"] =>
+            |a: Segment, b: Segment| a.0.is_near(b.0) && a.1.is_near(b.1);
+        "lseg_ne(lseg, lseg) bool" =>
+            |a: Segment, b: Segment| !a.0.is_near(b.0) || !a.1.is_near(b.1);
         "lseg_intersect(lseg, lseg) bool" => |a: Segment, b: Segment| a.crossing(b).is_some();
         "lseg_interpt(lseg, lseg) point" => |a: Segment, b: Segment| a.crossing(b);
         "ishorizontal|line_horizontal(line) bool" => |of: Line| of.is_horizontal();
@@ -318,6 +315,7 @@ fn relations_of_lines(all: &mut Registry) {
         "on_sb(lseg, box) bool" => |ends: Segment, of: Rectangle| of.has(ends.0) && of.has(ends.1);
         "inter_sl(lseg, line) bool" => |a: Segment, b: Line| a.crossing_line(b).is_some();
         "inter_sb(lseg, box) bool" => |a: Segment, b: Rectangle| b.meets(a);
-        "inter_lb(line, box) bool" => |a: Line, b: Rectangle| b.sides().iter().any(|side| side.crossing_line(a).is_some());
+        "inter_lb(line, box) bool" =>
+            |a: Line, b: Rectangle| b.sides().iter().any(|side| side.crossing_line(a).is_some());
     }
 }

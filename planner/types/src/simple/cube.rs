@@ -1,5 +1,5 @@
-//! `cube`: a box or a point in up to 100 dimensions, and `earth`: such a point on the surface of the
-//! earth. A value is kept as it is sent in binary.
+//! `cube`: a box or a point in up to 100 dimensions, and `earth`: such a point on the surface of
+//! the earth. A value is kept as it is sent in binary.
 
 use super::Simple;
 use super::geometry::{Scanned, Scanner, descending, numbers_in, write_list};
@@ -14,7 +14,8 @@ pub const EARTH_RADIUS: f64 = 6_378_168.0;
 /// The bit of the header which says that only one corner follows.
 const IS_POINT: u32 = 1 << 31;
 
-/// For each dimension, the coordinates of two opposite corners in the order in which they were given.
+/// For each dimension, the coordinates of two opposite corners in the order in which they were
+/// given.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cube(pub Vec<[f64; 2]>);
 

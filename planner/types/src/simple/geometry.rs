@@ -1,5 +1,6 @@
 //! The geometric types. A value is kept as it is sent in binary: its numbers in eight bytes each.
-//! A polygon begins with the number of its points, and a path with whether it is closed before that.
+//! A polygon begins with the number of its points, and a path with whether it is closed before
+//! that.
 
 use super::{Functions, Io, Kind, Order, Record, Simple, plain};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -302,13 +303,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_text_comes_back(text in r"[\[(<{]{0,2}(\(?-?[0-9],[0-9]\)?,?|[0-9]| |é){0,4}[\])>}]{0,2}") {
+        fn a_text_comes_back(
+            text in r"[\[(<{]{0,2}(\(?-?[0-9],[0-9]\)?,?|[0-9]| |é){0,4}[\])>}]{0,2}",
+        ) {
             use Figure::{Box, Circle, Line, Path, Point, Polygon, Segment};
             for figure in [Point, Segment, Box, Line, Circle, Path, Polygon] {
                 let Ok(bytes) = figure.parse(&text) else { continue };
                 let mut written = Vec::new();
                 figure.write(&bytes, &mut written).unwrap();
-                prop_assert_eq!(&figure.parse(std::str::from_utf8(&written).unwrap()).unwrap(), &bytes);
+                let written = String::from_utf8(written).unwrap();
+                prop_assert_eq!(&figure.parse(&written).unwrap(), &bytes);
                 prop_assert_eq!(figure.receive(&bytes), Some(bytes));
             }
         }

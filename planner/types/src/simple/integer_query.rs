@@ -123,7 +123,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_stored_text_means_the_same(text in r"([!(]{0,2}[1-4]\)?[&| ]){0,5}[1-4é]\)?", bits in 0..32_u8) {
+        fn the_stored_text_means_the_same(
+            text in r"([!(]{0,2}[1-4]\)?[&| ]){0,5}[1-4é]\)?",
+            bits in 0..32_u8,
+        ) {
             if let Ok(stored) = parse(&text) {
                 let numbers = Vec::from_iter((1..5).filter(|at| bits >> at & 1 == 1));
                 let holds = |text| Condition::parse(text).unwrap().holds(&numbers);

@@ -5,7 +5,6 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
 use super::parts::{self, Reader};
-use super::user_range::UserRange;
 use crate::PgType;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
@@ -26,6 +25,10 @@ pub enum Subtype {
     /// That of a type which a user has made. Its values are never discrete.
     User(UserRange),
 }
+
+/// The number of a user's type of ranges in this process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct UserRange(pub(super) u32);
 
 impl Subtype {
     /// The built-in subtypes.

@@ -8,6 +8,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::range::Subtype;
+pub use super::range::UserRange;
 use super::{Io, Kind, Order, Record, Simple};
 use crate::names::QualifiedName;
 use crate::{Element, PgType};
@@ -33,10 +34,6 @@ pub struct RangeDef {
     /// The built-in function of `SUBTYPE_DIFF`. Only the system tables show it.
     pub difference: Option<String>,
 }
-
-/// The number of a [`RangeDef`] in this process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct UserRange(u32);
 
 struct Entry {
     def: RangeDef,

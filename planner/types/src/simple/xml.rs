@@ -4,20 +4,19 @@
 
 use std::fmt::Write as _;
 
-use uppsala::{Document, NodeId, NodeKind, Parser, XPathEvaluator, XPathValue};
+use uppsala::{Document, NodeId, NodeKind, Parser};
 
 use super::{Functions, Io, Kind, Order, Record, Simple};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::xpath::{self, Found};
 use crate::{text, watchdog};
 
 /// How deep elements may be nested. libxml2 has the same limit.
 const DEPTH_MAX: u32 = 256;
 /// The bytes that the entities of a document may expand to.
 const EXPANSION_MAX: usize = 1 << 20;
-/// The bytes of an XPath expression. The library recurses through a chain of operators.
-const PATH_BYTES_MAX: usize = 10_000;
-/// The nodes that an XPath expression may visit. It cannot be cancelled meanwhile.
-const VISITS_MAX: usize = 20_000_000;
+/// The attributes of one element. The parser compares all pairs, and cannot be cancelled.
+const ATTRIBUTES_MAX: usize = 2_000;
 /// The stack that is enough for those limits.
 const STACK_BYTES: usize = 16 << 20;
 
@@ -101,6 +100,29 @@ fn parser(knows_namespaces: bool) -> Parser {
         .with_max_entity_expansion(EXPANSION_MAX)
 }
 
+/// Refuses a tag with too many quoted values. No tag has a `<` within it.
+fn check_attributes(text: &str) -> SqlResult<()> {
+    let values = |tag: &str| {
+        let mut rest = tag;
+        let next = std::iter::from_fn(move || {
+            let at = rest.find(['>', '"', '\''])?;
+            let quote = rest.get(at..=at).filter(|mark| *mark != ">")?;
+            rest = rest[at + 1..].split_once(quote)?.1;
+            Some(())
+        });
+        next.count()
+    };
+    if text
+        .split('<')
+        .skip(1)
+        .any(|tag| !tag.starts_with(['!', '?']) && values(tag) > ATTRIBUTES_MAX)
+    {
+        let message = format!("an XML element has at most {ATTRIBUTES_MAX} attributes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}
+
 /// Whether only comments and processing instructions precede a `DOCTYPE`.
 fn has_doctype(mut rest: &str) -> bool {
     loop {
@@ -127,6 +149,7 @@ pub fn check(text: &str, is_document: bool) -> SqlResult<()> {
         .with_detail(detail)
     };
     watchdog::progress(text.len());
+    check_attributes(text)?;
     let (_, body) = Declaration::split(text.trim_start_matches('\u{feff}'))
         .ok_or_else(|| invalid("The XML declaration is malformed.".into()))?;
     // A second declaration must not pass for the first.
@@ -248,12 +271,10 @@ fn write_node(
     }
 }
 
-fn texts_of(value: XPathValue, document: &Document<'_>) -> Vec<String> {
+fn texts_of(value: Found, document: &Document<'_>) -> Vec<String> {
     let of_node = |node: NodeId| match document.node_kind(node) {
         Some(NodeKind::Element(_)) => standalone_element(document, node),
-        Some(NodeKind::Text(_) | NodeKind::Attribute(..)) => {
-            escaped(&XPathValue::NodeSet(vec![node]).to_string_value(document))
-        }
+        Some(NodeKind::Text(text) | NodeKind::Attribute(_, text)) => escaped(text),
         _ => {
             let mut out = String::new();
             write_node(document, node, &[], &mut out);
@@ -261,14 +282,14 @@ fn texts_of(value: XPathValue, document: &Document<'_>) -> Vec<String> {
         }
     };
     match value {
-        XPathValue::NodeSet(nodes) => nodes.into_iter().map(of_node).collect(),
-        XPathValue::Boolean(truth) => vec![truth.to_string()],
-        XPathValue::Number(number) => {
+        Found::Nodes(nodes) => nodes.into_iter().map(of_node).collect(),
+        Found::Boolean(truth) => vec![truth.to_string()],
+        Found::Number(number) => {
             let mut digits = Vec::new();
             text::write_float8(number, &mut digits);
             vec![String::from_utf8_lossy(&digits).into_owned()]
         }
-        XPathValue::String(text) => vec![escaped(&text)],
+        Found::Text(text) => vec![escaped(&text)],
     }
 }
 
@@ -279,12 +300,7 @@ fn texts_of(value: XPathValue, document: &Document<'_>) -> Vec<String> {
 pub fn select(path: &str, text: &str, namespaces: &[[&str; 2]]) -> SqlResult<Vec<String>> {
     if path.is_empty() {
         return Err(SqlError::new(SqlState::DATA_EXCEPTION, "empty XPath expression"));
-    } else if path.len() > PATH_BYTES_MAX {
-        let message = format!("an XPath expression has at most {PATH_BYTES_MAX} bytes");
-        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
-    let mut evaluator = XPathEvaluator::new().with_max_node_visits(VISITS_MAX);
-    namespaces.iter().for_each(|[prefix, uri]| evaluator.add_namespace(*prefix, *uri));
     watchdog::progress(text.len());
     stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, move || {
         let mut document = parser(true).parse(Declaration::of(text).1).map_err(|error| {
@@ -292,11 +308,7 @@ pub fn select(path: &str, text: &str, namespaces: &[[&str; 2]]) -> SqlResult<Vec
                 .with_detail(error.to_string())
         })?;
         document.prepare_xpath();
-        let value = evaluator.evaluate(&document, document.root(), path).map_err(|error| {
-            SqlError::new(SqlState::DATA_EXCEPTION, "invalid XPath expression")
-                .with_detail(error.to_string())
-        })?;
-        Ok(texts_of(value, &document))
+        Ok(texts_of(xpath::find(path, &document, namespaces)?, &document))
     })
 }
 
@@ -324,13 +336,26 @@ mod tests {
         let nested = |depth| "<a>".repeat(depth) + &"</a>".repeat(depth);
         assert!(check(&nested(256), false).is_ok());
         assert!(check(&nested(100_000), false).is_err());
-        assert_eq!(select(&["1"; 4_999].join("+"), "<a/>", &[]).unwrap(), ["4999"]);
+        assert_eq!(select(&["1"; 99_999].join("+"), "<a/>", &[]).unwrap(), ["99999"]);
+        assert!(select(&"(".repeat(100_000), "<a/>", &[]).is_err());
     }
 
     proptest! {
         #[test]
+        fn any_path_gives_values_or_an_error(
+            path in r"(/|\.|@|\*|a|é|1|e|-|'|\[|\]|\(|\)|:|\||!=| |text|count|following::){1,8}",
+        ) {
+            if let Err(error) = select(&path, "<a é='1'>2<a/></a>", &[]) {
+                prop_assert_eq!(error.sqlstate, SqlState::DATA_EXCEPTION);
+            }
+        }
+
+        #[test]
         fn what_is_written_reads_again(
-            text in r#"(<\?xml version="1.[01]"\?>)?(<a>|</a>|<b c="é"/>|</content>|<!--|-->|&lt;|&|\n|x){0,6}"#,
+            text in concat!(
+                r#"(<\?xml version="1.[01]"\?>)?"#,
+                r#"(<a>|</a>|<b c="é"/>|</content>|<!--|-->|&lt;|&|\n|x){0,6}"#,
+            ),
         ) {
             if let Ok(bytes) = parse(&text) {
                 let mut written = Vec::new();

@@ -1,7 +1,7 @@
 -- The extension tablefunc. The binder converts the cells of each row to the columns that the caller
 -- has listed. The caller's rights and search path apply to the queries.
 
-normal_rand(count int4, mean float8, deviation float8, OUT normal_rand float8) table
+normal_rand(count int4, mean float8, deviation float8) float8 set
 BEGIN
     IF count < 0 THEN
         RAISE invalid_parameter_value USING MESSAGE = 'number of rows cannot be negative';
