@@ -321,7 +321,8 @@ impl<'a> Needs<'a> {
         domain.or(defined).into_iter().for_each(|id| self.uses_type(id));
     }
 
-    fn uses_type(&mut self, id: ObjectId) {
+    /// Using a type of a user.
+    pub fn uses_type(&mut self, id: ObjectId) {
         let Some(def) = self.catalog.type_by_id(id) else { return };
         let right = Right::Privileges(On::Object(id), Sort::Type, Rights::USAGE);
         self.any_of([right], denied("type", &def.name.sql()));

@@ -413,7 +413,10 @@ impl Binder<'_> {
         }
         let is_nested = items.iter().any(|item| element_of(item.ty).is_some());
         if let Some(ty) = if is_nested { target } else { element } {
-            let cast = |item| self.cast(item, ty.without_modifier());
+            let cast = |item| {
+                self.refuse_cast_of_part(&item, ty)?;
+                self.cast(item, ty.without_modifier())
+            };
             items = items.into_iter().map(cast).collect::<SqlResult<_>>()?;
         }
         self.call("pg_array", items)

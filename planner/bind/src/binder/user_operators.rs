@@ -51,6 +51,11 @@ fn is_unresolved(error: &SqlError) -> bool {
     [SqlState::UNDEFINED_FUNCTION, SqlState::AMBIGUOUS_FUNCTION].contains(&error.sqlstate)
 }
 
+fn cast_of_elements() -> SqlError {
+    SqlError::unsupported("a user's cast of the elements of an array")
+        .with_hint("Cast each element, and make the array of the results.")
+}
+
 impl<'a> Binder<'a> {
     /// Whether the text that is bound may mean objects which it does not name. A subscription casts
     /// from text to read its values.
@@ -209,10 +214,14 @@ impl<'a> Binder<'a> {
         };
         let found = between((value.ty, to));
         if found.is_none() && element_of(value.ty).zip(element_of(to)).and_then(between).is_some() {
-            return Err(SqlError::unsupported("a user's cast of the elements of an array")
-                .with_hint("Cast the results of unnest, and collect them again."));
+            return Err(cast_of_elements());
         }
         Ok(found)
+    }
+
+    /// Refuses an item of `ARRAY[…]::type` that the cast of a user would convert.
+    pub(super) fn refuse_cast_of_part(&self, item: &Expr, to: PgType) -> SqlResult<()> {
+        self.user_cast(item, to, Context::Explicit)?.map_or(Ok(()), |_| Err(cast_of_elements()))
     }
 
     /// Applies the cast of a user that an assignment would, if there is one.

@@ -94,6 +94,10 @@ impl NewOperator {
             let what = format_args!("an operator that hides the built-in {symbol} for {types}");
             return Err(SqlError::unsupported(what).with_hint("Choose another symbol."));
         }
+        if self.hints.iter().any(|(hint, other)| hint == "negator" && other == symbol) {
+            let message = "operator cannot be its own negator";
+            return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+        }
         let hints = self.hints.clone();
         Ok(Listed::Operator(Box::new(Operator {
             symbol: symbol.into(),

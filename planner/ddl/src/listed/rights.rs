@@ -85,6 +85,11 @@ impl Needs<'_> {
             };
             if let Some(Ok(SupportFunction::Routine(id))) = function {
                 self.calls(id);
+                if let Some(RoutineType::Defined { id, .. }) =
+                    catalog.routine_by_id(id).map(|def| def.result)
+                {
+                    self.uses_type(id);
+                }
             }
             for ty in written {
                 if let WrittenType::Plain(ty) = ty {
