@@ -324,7 +324,7 @@ CREATE EXTENSION pg_cron
 SELECT cron.schedule_in_database('yearly', '@yearly', 'SELECT 1', 'quorate', 'quorate')
 
 -- format 43: Inheritance
-CREATE TABLE heir () INHERITS (loaded)
+CREATE TABLE heir () INHERITS (expiring)
 
 -- format 43: UserRanges
 CREATE TYPE floatrange AS RANGE (SUBTYPE = float8)

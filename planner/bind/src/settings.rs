@@ -167,7 +167,7 @@ fn of_call(name: &str, is_stable: bool, args: &[Expr], result: PgType) -> Settin
     let mut all = Settings::new();
     if is_json {
         all.extend(args.iter().flat_map(|arg| of_json(arg.ty)));
-    } else if quorate_functions::cast::is_text(result) {
+    } else if quorate_functions::cast::is_text(result) || result == PgType::Simple(Simple::Xml) {
         all.extend(args.iter().flat_map(|arg| of_text(arg.ty)));
         let has_format = name == "to_char";
         all.retain(|read| {

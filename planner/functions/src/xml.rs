@@ -125,7 +125,11 @@ fn mapped(value: &Datum<'_>, ty: PgType, escape: fn(&str) -> String) -> SqlResul
             text.trim_matches('"').to_owned()
         }
         (XML, _) => to_text(value, ty)?.unwrap_or_default(),
-        _ => escape(&to_text(value, ty)?.unwrap_or_default()),
+        _ => {
+            let text = to_text(value, ty)?.unwrap_or_default();
+            quorate_types::watchdog::reserve(2 * text.len());
+            escape(&text)
+        }
     })
 }
 
@@ -139,7 +143,7 @@ fn name<'v>(value: &'v Datum<'_>) -> SqlResult<&'v str> {
 }
 
 fn element(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let count = v[1].int().ok().and_then(|count| usize::try_from(count).ok());
+    let count = if let Datum::Int(count) = v[1] { usize::try_from(count).ok() } else { None };
     let first = count.filter(|count| *count < v.len() / 2).ok_or_else(malformed)? * 2 + 2;
     let tag = name(&v[0])?;
     let mut out = format!("<{tag}");

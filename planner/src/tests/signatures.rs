@@ -53,6 +53,8 @@ const DIFFERENT: &[&str] = &[
     "_is_visible(",
     // PostgreSQL looks the dictionary up before it sees that the word is NULL.
     "ts_lexize('x', null",
+    // PostgreSQL prints both corners if they are NaN.
+    "cube('NaN'::float8, 'NaN'",
     // `position` of bytes becomes `strpos`, which PostgreSQL has only for text.
     "strpos('\\x00ff41'::bytea",
     "strpos(''::bytea",
@@ -119,6 +121,9 @@ fn words(name: &str, i: usize) -> Option<&'static [&'static str]> {
         ("ts_lexize", 0) => Some(&["'english_stem'", "'simple'", "'x'"]),
         ("normalize", 1) => Some(&["NFC", "NFKD"]),
         ("is_normalized", 1) => Some(&["'NFC'", "'nfkd'", "'x'"]),
+        // Negative costs are refused, and large ones overflow in PostgreSQL.
+        ("levenshtein", 2..) => Some(&["0", "1", "3"]),
+        ("levenshtein_less_equal", 2..) => Some(&["1"]),
         ("format_type", 1) => Some(&["-1", "null"]),
         ("make_interval", 0..=5) => Some(&["2", "-7"]),
         ("make_timestamptz", 6) => Some(&["'Europe/Berlin'", "'+05'", "'x'"]),
@@ -308,7 +313,9 @@ impl Judge {
     /// The results of expressions: text, `NULL`, or `ERROR` and the SQLSTATE.
     fn ask(&self, expressions: &[String]) -> Vec<String> {
         let mut script = String::from("\\set VERBOSITY sqlstate\n\\pset null NULL\n");
-        script.push_str("CREATE EXTENSION IF NOT EXISTS pg_trgm;\n");
+        for name in ["pg_trgm", "cube", "earthdistance", "fuzzystrmatch", "intarray"] {
+            script.push_str(&format!("CREATE EXTENSION IF NOT EXISTS {name};\n"));
+        }
         for e in expressions {
             script.push_str(&format!("\\echo '@@'\nselect {e};\n"));
         }

@@ -186,11 +186,16 @@ fn degrees(radians: f64) -> f64 {
 
 /// The way along the surface, for a straight distance.
 fn arc(chord: f64) -> f64 {
-    2.0 * EARTH_RADIUS * (chord / (2.0 * EARTH_RADIUS)).clamp(0.0, 1.0).asin()
+    2.0 * EARTH_RADIUS * within(chord / (2.0 * EARTH_RADIUS), 1.0).asin()
 }
 
 fn chord(arc: f64) -> f64 {
-    2.0 * EARTH_RADIUS * (arc / (2.0 * EARTH_RADIUS)).clamp(0.0, PI / 2.0).sin()
+    2.0 * EARTH_RADIUS * within(arc / (2.0 * EARTH_RADIUS), PI / 2.0).sin()
+}
+
+/// The nearest number from 0 to `most`. NaN is greater than every number.
+fn within(number: f64, most: f64) -> f64 {
+    if number.is_nan() { most } else { number.clamp(0.0, most) }
 }
 
 /// The way between two points of longitude and latitude.

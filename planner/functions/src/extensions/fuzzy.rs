@@ -46,7 +46,8 @@ fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// The distance, or one more than `most` if it is greater than that. A negative `most` is no bound.
+/// The distance, or one more than `most` if it is greater than that. A negative `most` is no bound,
+/// and an empty text has none.
 fn distance([a, b]: [&str; 2], costs: [i32; 3], most: i32) -> SqlResult<usize> {
     if [a, b].iter().any(|text| text.chars().nth(CHARACTERS_MAX).is_some()) {
         return Err(invalid(&format!(
@@ -60,7 +61,8 @@ fn distance([a, b]: [&str; 2], costs: [i32; 3], most: i32) -> SqlResult<usize> {
     let args =
         Args::default().weights(&WeightTable { insertion_cost, deletion_cost, substitution_cost });
     let distance = levenshtein::distance_with_args(a.chars(), b.chars(), &args);
-    let distance = usize::try_from(most).map_or(distance, |most| distance.min(most + 1));
+    let most = usize::try_from(most).ok().filter(|_| !a.is_empty() && !b.is_empty());
+    let distance = most.map_or(distance, |most| distance.min(most + 1));
     i32::try_from(distance)
         .map(|_| distance)
         .map_err(|_| quorate_types::numeric::out_of_range("integer"))
@@ -91,5 +93,10 @@ fn soundex(word: &str) -> String {
 /// PostgreSQL looks at bytes, so a letter outside ASCII has no sound.
 fn sounds(word: &str) -> rphonetic::DoubleMetaphoneResult {
     let plain = word.bytes().map(|byte| if byte.is_ascii() { char::from(byte) } else { '?' });
-    DoubleMetaphone::new(Some(CODE_LENGTH)).double_metaphone(&String::from_iter(plain))
+    let mut plain = String::from_iter(plain);
+    // The library would trim the word, and take its next letter for the first.
+    if plain.starts_with(char::is_whitespace) {
+        plain.replace_range(..1, "?");
+    }
+    DoubleMetaphone::new(Some(CODE_LENGTH)).double_metaphone(&plain)
 }

@@ -355,6 +355,7 @@ impl Circle {
                 y: self.center.y + self.radius * angle.sin(),
             }
         };
+        quorate_types::watchdog::reserve(count as usize * size_of::<Point>());
         Ok(Polygon((0..count).map(point).collect()))
     }
 }

@@ -103,7 +103,7 @@ fn errors_have_the_sqlstate_of_postgres() {
         ("create table u (a int, primary key (b))", "42703"),
         ("create table u (a int, unique (a, a))", "42701"),
         ("create table u (a nosuchtype)", "42704"),
-        ("create table u (a xml)", "0A000"),
+        ("create table u (a sparsevec)", "0A000"),
         ("create table u (a int references t)", "42704"),
         ("create table other.u (a int)", "3F000"),
         ("drop table u", "42P01"),

@@ -29,7 +29,7 @@ fn parameters_of_postgres_are_only_recorded_and_others_do_not_exist() {
     }
     assert_eq!(std::mem::take(&mut options.recordings).len(), 2, "there are no TOAST tables");
     assert_eq!(options, TableOptions::default());
-    assert!(options.take("ttl", Some("1")).is_err());
+    assert!(options.take("lifetime", Some("1")).is_err());
     assert!(options.take("oids", Some("true")).is_err());
     options.take("oids", Some("false")).expect("as it was long ago");
     options.take("GC_Window", None).expect("reset");

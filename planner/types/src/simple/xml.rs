@@ -17,6 +17,8 @@ const DEPTH_MAX: u32 = 256;
 const EXPANSION_MAX: usize = 1 << 20;
 /// The attributes of one element. The parser compares all pairs, and cannot be cancelled.
 const ATTRIBUTES_MAX: usize = 2_000;
+/// The bytes that the parser needs for each byte of a text with many small nodes.
+const TREE_FACTOR: usize = 12;
 /// The stack that is enough for those limits.
 const STACK_BYTES: usize = 16 << 20;
 
@@ -148,6 +150,7 @@ pub fn check(text: &str, is_document: bool) -> SqlResult<()> {
         }
         .with_detail(detail)
     };
+    watchdog::reserve(TREE_FACTOR * text.len());
     watchdog::progress(text.len());
     check_attributes(text)?;
     let (_, body) = Declaration::split(text.trim_start_matches('\u{feff}'))
@@ -301,6 +304,7 @@ pub fn select(path: &str, text: &str, namespaces: &[[&str; 2]]) -> SqlResult<Vec
     if path.is_empty() {
         return Err(SqlError::new(SqlState::DATA_EXCEPTION, "empty XPath expression"));
     }
+    watchdog::reserve(TREE_FACTOR * text.len());
     watchdog::progress(text.len());
     stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, move || {
         let mut document = parser(true).parse(Declaration::of(text).1).map_err(|error| {
