@@ -178,7 +178,7 @@ async fn no_other_role_gets_the_owners_rights_or_holds_up_its_rows() {
     wait_for(&client, refused, "2").await;
     assert_eq!(text(&client, "SELECT rolsuper FROM pg_roles WHERE rolname = 'app'").await, "f");
     let slow = "SELECT count(*) FROM pg_stat_activity
-        WHERE application_name = 'expiry' AND query LIKE '%DELETE FROM app.slow%'";
+        WHERE application_name = 'expiry' AND query LIKE '%DELETE FROM %app.slow%'";
     wait_for(&client, slow, "1").await;
 
     let others = format!(

@@ -91,7 +91,7 @@ async fn check_names_what_blocks_and_what_differs_and_changes_nothing() {
         SET password_encryption = md5; CREATE ROLE old LOGIN PASSWORD 'x'";
     run(&source, schema).await;
     run(&source, "SELECT id FROM tenant WHERE id = 1").await;
-    run(&source, "SELECT xmlelement(name a, id) FROM tenant").await;
+    run(&source, "SELECT numeric_inc(id) FROM tenant").await;
     let written = "SELECT pg_snapshot_xmax(pg_current_snapshot())::text";
     run(&source, "ALTER SYSTEM SET autovacuum = off").await;
     run(&source, "SELECT pg_reload_conf()").await;

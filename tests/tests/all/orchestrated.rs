@@ -47,10 +47,12 @@ async fn each_node_comes_back_empty_in_turn_and_no_commit_is_lost() {
     let args = ["--http-addr", "127.0.0.1:0"].map(String::from).into();
     let mut cluster = Cluster::of_equals(&Options { args, ..Options::default() });
     (0..2).for_each(|index| cluster.spawn(index));
-    wait_until_async("clients are told why", PATIENCE, async || {
-        bank::connect(&cluster.url(0)).await.is_err_and(|error| sqlstate(&error) == "57P03")
-    })
-    .await;
+    for index in 0..2 {
+        wait_until_async("clients are told why", PATIENCE, async || {
+            bank::connect(&cluster.url(index)).await.is_err_and(|error| sqlstate(&error) == "57P03")
+        })
+        .await;
+    }
     let refused = init(cluster.rpc_addr(0), "0s");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("may have a cluster"), "{refused:?}");
     assert!(cluster.terminate(1).success() && !cluster.data_dir(1).exists());

@@ -265,17 +265,14 @@ async fn an_ordinary_role_replaces_neither_a_cast_nor_a_function_that_quorate_la
     }
     text(&admin, "RESET ROLE").await;
     assert_eq!(text(&admin, "SELECT date('2020-01-02')").await, "2020-01-02");
-    for call in [
-        "regexp_matches('A'::citext, 'a')",
-        "point(1, 2)",
-        "query_to_xml('SELECT 1', true, true, '')",
-    ] {
+    for call in ["regexp_matches('A'::citext, 'a')", "query_to_xml('SELECT 1', true, true, '')"] {
         assert_eq!(refusal(&admin, &format!("SELECT {call}")).await, "0A000", "{call}");
     }
+    assert_eq!(text(&admin, "SELECT point(1, 2)").await, "(1,2)");
     // PostgreSQL calls these routines too.
     assert_eq!(text(&admin, "SELECT area('x'), cube(2)").await, "forged|forged");
-    text(&admin, "ALTER FUNCTION public.point(float8, float8) OWNER TO quorate").await;
-    assert_eq!(text(&admin, "SELECT point(1, 2)").await, "forged");
+    text(&admin, "ALTER FUNCTION public.query_to_xml OWNER TO quorate").await;
+    assert_eq!(text(&admin, "SELECT query_to_xml('', true, true, '')").await, "forged");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

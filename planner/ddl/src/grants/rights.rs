@@ -69,11 +69,15 @@ impl Needs<'_> {
                         self.gives_listed(def, to);
                     }
                 }
-                for def in
-                    catalog.access().objects().filter(|def| matches!(def.on, On::Database(_)))
-                {
-                    if from.iter().any(|name| name == catalog.access().name_of(def.owner)) {
-                        self.gives_database(def.on, to);
+                for def in catalog.access().objects() {
+                    let owner = catalog.access().name_of(def.owner);
+                    match def.on {
+                        _ if !from.iter().any(|name| name == owner) => {}
+                        On::Database(_) => self.gives_database(def.on, to),
+                        On::Object(id) if owner != to && catalog.schema_by_id(id).is_some() => {
+                            self.creates_in_database()
+                        }
+                        _ => {}
                     }
                 }
             }
