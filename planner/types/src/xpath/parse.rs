@@ -95,6 +95,7 @@ impl<'t> Parser<'t> {
     }
 
     fn advance(&mut self, bytes: usize) -> &'t str {
+        watchdog::step();
         let (token, rest) = self.rest.split_at(bytes);
         self.rest = rest.trim_start_matches(SPACES);
         token
