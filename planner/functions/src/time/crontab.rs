@@ -73,8 +73,8 @@ pub fn is_job_due(
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid schedule: {schedule}"))
             .with_hint("Use cron format (e.g. 5 4 * * *), or interval format '[1-59] seconds'")
     };
-    let line = match schedule.to_ascii_lowercase().split_whitespace().take(6).collect::<Vec<_>>()[..]
-    {
+    let lower = schedule.to_ascii_lowercase();
+    let line = match Vec::from_iter(lower.split_whitespace().take(6))[..] {
         [count, "second" | "seconds"] => {
             let step = count.parse().ok().filter(|step: &u64| (1..60).contains(step));
             return step.map(|step| since / step < until / step).ok_or_else(wrong);
