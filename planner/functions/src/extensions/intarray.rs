@@ -27,12 +27,12 @@ pub(super) fn define(all: &mut Registry) {
     functions! { all;
         "icount(int4[]) int4" => |array: Elements| array.0;
         "intset(int4) int4[]" => |number: i32| vec![number];
-        "sort|sort_asc(int4[]) int4[]" => |array: Vec<i32>| sorted(array, "asc");
-        "sort_desc(int4[]) int4[]" => |array: Vec<i32>| sorted(array, "desc");
+        "sort|sort_asc(int4[]) int4[]" => |array: List| sorted(array.0, "asc");
+        "sort_desc(int4[]) int4[]" => |array: List| sorted(array.0, "desc");
         "sort(int4[], text) int4[]" =>
-            |array: Vec<i32>, direction: String| sorted(array, &direction);
+            |array: List, direction: String| sorted(array.0, &direction);
         "uniq(int4[]) int4[]" =>
-            |array: Vec<i32>| Vec::from_iter(array.chunk_by(i32::eq).map(|run| run[0]));
+            |array: List| Vec::from_iter(array.0.chunk_by(i32::eq).map(|run| run[0]));
         "idx(int4[], int4) int4" => |array: Vec<i32>, number: i32| {
             array.iter().position(|item| *item == number).map_or(0, |at| at + 1)
         };
@@ -42,8 +42,8 @@ pub(super) fn define(all: &mut Registry) {
         "intarray_push_elem(int4[], int4) int4[]" =>
             |array: Vec<i32>, number: i32| [array, vec![number]].concat();
         "intarray_push_array(int4[], int4[]) int4[]" => |a: Vec<i32>, b: Vec<i32>| [a, b].concat();
-        "intarray_del_elem(int4[], int4) int4[]" => |array: Vec<i32>, number: i32| {
-            Vec::from_iter(array.into_iter().filter(|item| *item != number))
+        "intarray_del_elem(int4[], int4) int4[]" => |array: List, number: i32| {
+            Vec::from_iter(array.0.into_iter().filter(|item| *item != number))
         };
         "intset_union_elem(int4[], int4) int4[]" =>
             |array: Vec<i32>, number: i32| set([array, vec![number]].concat());
@@ -63,6 +63,19 @@ struct Elements(usize);
 impl Argument for Elements {
     fn read(value: &Datum<'_>, _: PgType) -> SqlResult<Self> {
         Ok(Self(PgArray::from_bytes(value.bytes()?, PgType::Int4)?.items.len()))
+    }
+}
+
+/// The argument of a function whose result would keep the array's shape in PostgreSQL.
+struct List(Vec<i32>);
+
+impl Argument for List {
+    fn read(value: &Datum<'_>, ty: PgType) -> SqlResult<Self> {
+        match PgArray::from_bytes(value.bytes()?, PgType::Int4)?.dimensions[..] {
+            [] | [(_, 1)] => Vec::read(value, ty).map(Self),
+            _ => Err(SqlError::unsupported("this function on an array of such a shape")
+                .with_hint("Pass one dimension that counts from 1, as subarray(a, 1) gives.")),
+        }
     }
 }
 
