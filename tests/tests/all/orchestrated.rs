@@ -100,7 +100,10 @@ async fn a_node_is_ready_when_it_has_caught_up_although_a_range_is_lost() {
     let node = cluster.status(2).await.expect("it answers").node.expect("a node").node_id;
     let its_range = "FROM (SHOW RANGES FROM TABLE lost)";
     wait_until_async("the table has a range on one node", PATIENCE, async || {
-        let range = text(&client, &format!("SELECT min(range)::text {its_range}")).await;
+        // At first the range also holds `t`, which must keep its three replicas.
+        let own =
+            format!("SELECT coalesce(min(range)::text, '') {its_range} WHERE tables = 'lost'");
+        let range = text(&client, &own).await;
         let _ = client.batch_execute(&format!("ALTER RANGE {range} RELOCATE TO ({node})")).await;
         text(&client, &format!("SELECT max(tables || replicas) {its_range}")).await
             == format!("lost{node}")
