@@ -1,6 +1,8 @@
 //! `cube`: a box or a point in up to 100 dimensions, and `earth`: such a point on the surface of
 //! the earth. A value is kept as it is sent in binary.
 
+use std::cmp::Ordering;
+
 use super::Simple;
 use super::geometry::{Scanned, Scanner, descending, numbers_in, write_list};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -129,19 +131,26 @@ pub(super) fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     Ok(())
 }
 
-/// The lower coordinates, then the upper ones.
+/// The lower coordinates, then the upper ones, then the number of dimensions. A missing coordinate
+/// counts as 0, so only the others are written, behind their sign and place.
 pub(super) fn key(bytes: &[u8]) -> Vec<u8> {
     let cube = Cube::from_bytes(bytes).unwrap_or(Cube(Vec::new()));
     let mut key = Vec::new();
     for side in 0..2 {
-        for number in (0..cube.0.len()).map(|dimension| cube.extent(dimension)[side]) {
-            // The sum makes a negative zero positive.
-            let bits = if number.is_nan() { f64::NAN.abs() } else { number + 0.0 }.to_bits();
-            key.push(1);
-            key.extend(if bits >> 63 == 1 { !bits } else { bits | 1 << 63 }.to_be_bytes());
+        for dimension in 0..cube.0.len() {
+            let (number, place) = (cube.extent(dimension)[side], dimension as u8);
+            let (head, bits) = match number.partial_cmp(&0.0) {
+                Some(Ordering::Equal) => continue,
+                Some(Ordering::Less) => ([0, place], !number.to_bits()),
+                Some(Ordering::Greater) => ([2, !place], number.to_bits()),
+                None => ([2, !place], f64::NAN.abs().to_bits()),
+            };
+            key.extend(head);
+            key.extend(bits.to_be_bytes());
         }
-        key.push(0);
+        key.push(1);
     }
+    key.push(cube.0.len() as u8);
     key
 }
 
