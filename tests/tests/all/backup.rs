@@ -224,4 +224,14 @@ async fn a_restored_table_refers_to_the_tables_that_exist_or_warns() {
     orphan().await;
     let alone = warnings(&[r#"DROP TABLE orders, "Buyers""#, &restore]);
     assert!(alone.contains("is not restored: relation"), "{alone}");
+
+    let schema = "CREATE TABLE base (n int); CREATE TABLE child () INHERITS (base);
+        CREATE TABLE whole (n int) PARTITION BY LIST (n); INSERT INTO child VALUES (1);
+        CREATE TABLE part PARTITION OF whole DEFAULT";
+    let restore = format!("RESTORE TABLE child, part FROM {url}");
+    let lost =
+        warnings(&[schema, &format!("BACKUP INTO {url}"), "DROP TABLE child, part", &restore]);
+    assert!(lost.contains("the parent of table \"part\"") && !lost.contains("child"), "{lost}");
+    let inherited = client.query("SELECT n FROM base", &[]).await.expect("it is read");
+    assert_eq!(inherited.len(), 1);
 }

@@ -26,7 +26,7 @@ use quorate_services::subscriptions::{Saved, Subscriptions};
 use super::chain::Chain;
 use super::earlier::rewind;
 use super::files::{self, FileInfo, damaged, states};
-use super::left_keys::{LeftKey, left_keys};
+use super::left_links::{LeftLink, left_links};
 use super::listing::{check_origin, find};
 use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
@@ -106,7 +106,7 @@ impl Restores {
         wanted: &Restored,
         url: &str,
         upto: Option<Timestamp>,
-    ) -> Result<((Summary, Vec<SqlError>), Vec<LeftKey>), SqlError> {
+    ) -> Result<((Summary, Vec<SqlError>), Vec<LeftLink>), SqlError> {
         self.cluster.require(Feature::Parts).await?;
         let mut left = Vec::new();
         Ok((self.restore_from(store::open(url)?, wanted, url, upto, &mut left).await?, left))
@@ -119,7 +119,7 @@ impl Restores {
         wanted: &Restored,
         url: &str,
         upto: Option<Timestamp>,
-        left: &mut Vec<LeftKey>,
+        left: &mut Vec<LeftLink>,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
         let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
@@ -130,7 +130,7 @@ impl Restores {
         select(&mut manifest, wanted, &target)?;
         let is_origin = manifest.cluster == hex::encode(self.kv.sender().cluster_id());
         let restored = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));
-        *left = left_keys(&restored, &saved, &target, is_origin);
+        *left = left_links(&restored, &saved, &target, is_origin);
         let mut summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
         warnings.extend(check_origin(&*store, &chain)?);

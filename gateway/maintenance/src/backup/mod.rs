@@ -46,7 +46,7 @@ mod earlier;
 mod export;
 mod history;
 mod import;
-mod left_keys;
+mod left_links;
 pub mod listing;
 pub mod manifest;
 pub mod markers;
@@ -60,7 +60,7 @@ mod table_load;
 
 pub use export::Backups;
 pub use import::Restores;
-pub use left_keys::LeftKey;
+pub use left_links::LeftLink;
 use manifest::Kind;
 pub use markers::{DeadRestores, RestoreMarkers};
 use quorate_backup_store::{self as store, files, sealed};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate_maintenance::backup::{LeftKey, Summary, Wanted};
+use quorate_maintenance::backup::{LeftLink, Summary, Wanted};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{AsOf, BackupCommand, Restored};
@@ -48,13 +48,12 @@ fn value(summary: &Summary, column: &str) -> Datum<'static> {
     }
 }
 
-/// Adds a foreign key from a restored table to an existing one. Returns a warning if the key is not
-/// as it was.
-fn add_key(gateway: Arc<Gateway>, key: LeftKey) -> BoxFuture<'static, Option<SqlError>> {
+/// Links a restored table to an existing one. Returns a warning if the link is not as it was.
+fn add_link(gateway: Arc<Gateway>, link: LeftLink) -> BoxFuture<'static, Option<SqlError>> {
     Box::pin(async move {
-        let database = key.table.database().unwrap_or(gateway.database());
+        let database = link.table.database().unwrap_or(gateway.database());
         let run = |sql| run_as_first_role(gateway.clone(), database.to_owned(), sql);
-        let outcome = match &key.statement {
+        let outcome = match &link.statement {
             Err(why) => format!("is not restored: {why}"),
             Ok(sql) => match run(sql.clone()).await.err()? {
                 error
@@ -66,9 +65,8 @@ fn add_key(gateway: Arc<Gateway>, key: LeftKey) -> BoxFuture<'static, Option<Sql
                 error => format!("is not restored: {}", error.message),
             },
         };
-        let name = &key.name;
-        let table = key.table.local();
-        let message = format!("foreign key \"{name}\" of table \"{table}\" {outcome}");
+        let (description, table) = (&link.description, link.table.local());
+        let message = format!("{description} of table \"{table}\" {outcome}");
         Some(SqlError::new(SqlState::WARNING, message))
     })
 }
@@ -115,8 +113,8 @@ impl Admin<'_> {
                 let restore = self.gateway.restores.restore(&what, url, upto);
                 let ((summary, mut warnings), left) =
                     self.gateway.jobs.run(format!("RESTORE FROM '{url}'"), restore).await?;
-                for key in left {
-                    warnings.extend(add_key(self.gateway.clone(), key).await);
+                for link in left {
+                    warnings.extend(add_link(self.gateway.clone(), link).await);
                 }
                 self.warn_of_constraints(&before).await;
                 ("RESTORE", (vec![summary], warnings))
