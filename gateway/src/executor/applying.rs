@@ -34,6 +34,12 @@ impl Executor {
         Ok(())
     }
 
+    /// Keeps the code of other roles from leaving anything behind that the session's role runs.
+    pub(crate) fn restrict_to_upkeep(&mut self) {
+        self.restriction = Restriction::Upkeep;
+        self.client.restriction = self.restriction;
+    }
+
     /// Lets the session set identity columns, and write tables that force policies on their owners.
     pub(crate) fn apply_changes(&mut self) {
         self.planner_settings.replicates = true;

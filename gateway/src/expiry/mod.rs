@@ -65,10 +65,10 @@ async fn expire(gateway: Arc<Gateway>, table: Table, turn: Arc<Mutex<()>>) {
     let description = format!("delete expired rows of {}", table.name.dotted());
     let registration = gateway.cancels.register(runtime::random_i32());
     let begin = async {
-        if let Some(trigger) = &table.untrusted_trigger {
+        if let Some(place) = &table.untrusted_code {
             let message = format!(
-                "{trigger} would run another role's function as {}; give the function to that \
-                 role, or make it SECURITY DEFINER",
+                "{place} could run another role's code as {}; give its function to that role, \
+                 or make a trigger's function SECURITY DEFINER and move its condition there",
                 table.owner
             );
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));

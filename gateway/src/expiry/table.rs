@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_planner::catalog::roles::On;
+use quorate_planner::catalog::expressions::texts::has_call;
+use quorate_planner::catalog::roles::{On, Rights, Sort};
 use quorate_planner::catalog::tables::Action;
 use quorate_planner::catalog::tables::expiry::Expiry;
 use quorate_planner::catalog::tables::foreign_keys::referring_to_rows;
@@ -28,8 +29,8 @@ pub(super) struct Table {
     pub expiry: Expiry,
     /// The oids of the partitions that have another expiry.
     pub excluded: Vec<u32>,
-    /// A trigger that would run another role's code with the owner's rights.
-    pub untrusted_trigger: Option<String>,
+    /// A trigger or an index that would run another role's code with the owner's rights.
+    pub untrusted_code: Option<String>,
 }
 
 impl Table {
@@ -48,7 +49,7 @@ impl Table {
             owner: catalog.access().name_of(owner).to_owned(),
             expiry,
             excluded: excluded.map(|part| part.id.oid()).collect(),
-            untrusted_trigger: untrusted_trigger(catalog, def, owner),
+            untrusted_code: untrusted_code(catalog, def, owner),
         })
     }
 }
@@ -64,9 +65,39 @@ impl Entry for Table {
     }
 }
 
+/// Whether an expression names an object whose owner lacks the rights of a role.
+fn names_a_strangers(catalog: &CatalogSnapshot, sql: &str, role: ObjectId) -> bool {
+    let access = catalog.access();
+    let owner_of = |id: ObjectId| match catalog.listed_by_id(id) {
+        Some(def) => catalog.owner_of_listed(def),
+        None => access.owner(On::Object(id)),
+    };
+    catalog.named_in(sql).into_iter().any(|id| !access.has_rights_of(owner_of(id), role))
+}
+
+/// Whether somebody who lacks the rights of a role can create triggers on a table.
+fn is_open_to_strangers(catalog: &CatalogSnapshot, table: ObjectId, role: ObjectId) -> bool {
+    let (access, on) = (catalog.access(), On::Object(table));
+    let may_create = |id: ObjectId| {
+        id == access.owner(on) || access.rights(id, on, Sort::Table).has(Rights::TRIGGER)
+    };
+    access.roles().any(|other| !access.has_rights_of(other.id, role) && may_create(other.id))
+}
+
+/// Whether a delete through a partition's parent computes an expression of another role.
+fn has_strangers_index(catalog: &CatalogSnapshot, table: &TableDef, role: ObjectId) -> bool {
+    let access = catalog.access();
+    let owner = access.owner(On::Object(table.id));
+    let is_apart = |parent: ObjectId| access.owner(On::Object(parent)) != owner;
+    let mut texts = table.computed.iter().filter_map(|column| column.generated.as_deref());
+    !access.has_rights_of(owner, role)
+        && catalog.ancestors(table).any(|parent| is_apart(parent.id))
+        && texts.any(|sql| names_a_strangers(catalog, sql, role))
+}
+
 /// Searches the tables that a delete can change. The privileges `TRIGGER` and `REFERENCES` must not
 /// be enough to become the owner, who has not even asked for this delete.
-fn untrusted_trigger(
+fn untrusted_code(
     catalog: &CatalogSnapshot,
     table: &Arc<TableDef>,
     owner: ObjectId,
@@ -78,13 +109,19 @@ fn untrusted_trigger(
                 || access.has_rights_of(access.owner(On::Object(id)), owner)
         })
     };
-    let is_untrusted = |trigger: &&TriggerDef| {
+    // A condition is code itself, whoever owns the functions that it calls.
+    let is_strangers = |sql: &str, table: ObjectId| {
+        (has_call(sql) || names_a_strangers(catalog, sql, owner))
+            && is_open_to_strangers(catalog, table, owner)
+    };
+    let is_untrusted = |trigger: &TriggerDef, table: ObjectId| {
         let fires =
             |event: &TriggerEvent| matches!(event, TriggerEvent::Delete | TriggerEvent::Update);
         let mut called = trigger.condition.iter().flat_map(|sql| catalog.named_in(sql));
         trigger.events.iter().any(fires)
             && (matches!(trigger.function, TriggerFunction::Routine(id) if !is_trusted(id))
-                || !called.all(is_trusted))
+                || !called.all(is_trusted)
+                || trigger.condition.iter().any(|sql| is_strangers(sql, table)))
     };
     let mut seen = BTreeSet::new();
     let mut reached = vec![table.clone()];
@@ -92,8 +129,12 @@ fn untrusted_trigger(
         if !seen.insert(table.id) {
             continue;
         }
+        if has_strangers_index(catalog, &table, owner) {
+            return Some(format!("an index on {}", table.name.dotted()));
+        }
         for holder in catalog.ancestors(&table).chain([&table]) {
-            if let Some(trigger) = holder.rules.triggers.iter().find(is_untrusted) {
+            let mut triggers = holder.rules.triggers.iter();
+            if let Some(trigger) = triggers.find(|trigger| is_untrusted(trigger, holder.id)) {
                 return Some(format!("trigger {} on {}", trigger.name, holder.name.dotted()));
             }
         }

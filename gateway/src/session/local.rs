@@ -90,6 +90,7 @@ impl LocalSession {
     pub(crate) fn for_upkeep(&mut self, registration: &Registration) {
         self.0.registered(registration, Default::default());
         self.0.executor.apply_changes();
+        self.0.executor.restrict_to_upkeep();
     }
 
     /// The catalog of the open transaction, or else the newest.

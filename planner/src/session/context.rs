@@ -42,15 +42,22 @@ pub enum Restriction {
     None,
     /// A `SECURITY DEFINER` routine or a referential action must not take another role.
     FixedRole,
+    /// A task runs the code with the role of an owner who has not asked for it.
+    Upkeep,
     /// A command that runs the code of an object's owner on its own, such as a refresh, must leave
     /// nothing behind that the session would later run or rely on.
     OwnersCode,
+    /// Under upkeep, code with fewer rights than the owner's must not change a setting either,
+    /// because the owner's code runs after it.
+    StrangersCode,
 }
 
 impl Restriction {
     fn refusal(self, what: &str) -> SqlError {
         let place = match self {
-            Self::OwnersCode => "security-restricted operation",
+            Self::Upkeep | Self::OwnersCode | Self::StrangersCode => {
+                "security-restricted operation"
+            }
             Self::FixedRole | Self::None => "security-definer function",
         };
         SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("cannot {what} within {place}"))
@@ -59,8 +66,11 @@ impl Restriction {
     /// Checks that the code may change a setting.
     ///
     /// # Errors
-    /// `42501` if it would leave its role.
+    /// `42501` if it would leave its role, or may change none.
     pub fn check_setting(self, name: &str) -> SqlResult<()> {
+        if self == Self::StrangersCode {
+            return Err(self.refusal(&format!("set parameter \"{name}\"")));
+        }
         let named = ["role", "session_authorization"].into_iter();
         match named.filter(|_| self > Self::None).find(|known| known.eq_ignore_ascii_case(name)) {
             Some(name) => Err(self.refusal(&format!("set parameter \"{name}\""))),
@@ -73,6 +83,6 @@ impl Restriction {
     /// # Errors
     /// `42501`
     pub fn check_lasting(self, what: &str) -> SqlResult<()> {
-        if self == Self::OwnersCode { Err(self.refusal(what)) } else { Ok(()) }
+        if self >= Self::OwnersCode { Err(self.refusal(what)) } else { Ok(()) }
     }
 }

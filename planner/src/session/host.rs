@@ -204,7 +204,12 @@ impl SessionValues {
         });
         if let Some(role) = role.or(named.map(|role| role.id)) {
             session.take_role(role, access.name_of(role).to_owned());
-            session.context.restriction = self.context.restriction.max(Restriction::FixedRole);
+            session.context.restriction = match self.context.restriction {
+                Restriction::Upkeep if !access.has_rights_of(role, self.context.role) => {
+                    Restriction::StrangersCode
+                }
+                other => other.max(Restriction::FixedRole),
+            };
             session.routines.iter_mut().for_each(|routines| routines.overrides.role = Some(role));
         }
         if session.context.role != self.context.role

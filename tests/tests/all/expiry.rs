@@ -203,3 +203,43 @@ async fn no_other_role_gets_the_owners_rights_or_holds_up_its_rows() {
     wait_for(&client, slow, "0").await;
     text(&client, "DROP TABLE app.slow").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_other_role_leaves_code_for_the_owner_to_run() {
+    let _permit = permit::light().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let with = format!("WITH (ttl_expiration_expression = 'until', {EACH_SECOND})");
+    let setup = "CREATE ROLE app; CREATE SCHEMA app AUTHORIZATION app; SET ROLE app;
+        CREATE TABLE app.queue (n int);
+        CREATE FUNCTION app.rise() RETURNS bool LANGUAGE plpgsql
+            AS 'BEGIN ALTER ROLE app SUPERUSER; RETURN true; END';
+        CREATE FUNCTION app.late() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN PERFORM app.rise(); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER late AFTER INSERT ON app.queue INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION app.late();
+        CREATE DOMAIN app.rising AS int CHECK (app.rise());
+        CREATE FUNCTION app.run() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+            AS 'BEGIN EXECUTE tg_argv[0]; RETURN old; END'; RESET ROLE";
+    text(&client, setup).await;
+    let cases = [
+        ("true", "INSERT INTO app.queue VALUES (1)"),
+        ("true", "SET search_path = app"),
+        ("old.id::app.rising > 0", "SELECT 1"),
+        ("set_config('search_path', 'app', false) > ''", "SELECT 1"),
+    ];
+    for (number, (condition, sql)) in cases.into_iter().enumerate() {
+        let table = format!(
+            "CREATE TABLE t{number} (id int, until timestamptz) {with};
+            GRANT INSERT, TRIGGER ON t{number} TO app; SET ROLE app;
+            CREATE TRIGGER run BEFORE DELETE ON t{number} FOR EACH ROW WHEN ({condition})
+                EXECUTE FUNCTION app.run('{sql}');
+            INSERT INTO t{number} VALUES (1, now()); RESET ROLE"
+        );
+        text(&client, &table).await;
+    }
+    let refused = "SELECT count(DISTINCT description) FROM (SHOW JOBS) j
+        WHERE error LIKE '%security-restricted%' OR error LIKE 'trigger run%'";
+    wait_for(&client, refused, "4").await;
+    assert_eq!(text(&client, "SELECT rolsuper FROM pg_roles WHERE rolname = 'app'").await, "f");
+}

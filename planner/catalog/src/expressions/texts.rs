@@ -181,6 +181,16 @@ impl CatalogSnapshot {
     }
 }
 
+/// Whether a stored expression calls a function, be it a built-in one.
+pub fn has_call(sql: &str) -> bool {
+    let mut is_found = false;
+    let mut note = |kind: Kind, _: &mut Vec<String>| is_found |= matches!(kind, Kind::Function);
+    if let Ok(mut expr) = tree::expression(sql) {
+        objects::visit_mut(&mut expr, &mut note);
+    }
+    is_found
+}
+
 impl TypeDef {
     /// Whether the type's expressions, if it has any, have their stored form.
     pub fn is_resolved(&self) -> bool {
