@@ -54,6 +54,14 @@ async fn a_role_has_its_own_jobs_which_run_with_its_rights() {
         assert_eq!(refusal(&ann, sql).await, "42501", "{sql}");
     }
     assert_eq!(refusal(&bob, "SELECT cron.unschedule(1)").await, "42704");
+    text(&client, "GRANT TRIGGER ON ALL TABLES IN SCHEMA cron TO bob").await;
+    for table in ["job", "job_run_details"] {
+        let sql = format!(
+            "CREATE OR REPLACE TRIGGER check_job BEFORE UPDATE ON cron.{table}
+            FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()"
+        );
+        assert_eq!(refusal(&bob, &sql).await, "42501", "{table}");
+    }
     assert_eq!(refusal(&client, "DROP SCHEMA cron CASCADE").await, "2BP01");
 
     let id = text(&bob, "SELECT cron.schedule('note', '@daily', 'SELECT 1')").await;

@@ -26,6 +26,11 @@ impl Needs<'_> {
             return self.owns(Sort::Table, &op.table);
         };
         self.may(&op.table, Rights::TRIGGER);
+        // The first role writes these tables by itself, and a trigger guards the jobs.
+        let table = catalog.table(&op.table).map(|table| table.id);
+        if catalog.cron_relations().any(|id| table == Some(id)) {
+            self.superuser("must be superuser to create a trigger on a table of pg_cron");
+        }
         if let Ok(def) = new.function.find(catalog) {
             self.calls(def.id);
         }
