@@ -333,6 +333,9 @@ async fn a_database_is_a_boundary_for_types_collations_and_names() {
     text(&there, "REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC").await;
     text(&there, "ALTER DATABASE far SET role = far_owner").await;
     assert_eq!(refusal(&here, "DROP ROLE far_owner").await, "2BP01");
+    text(&there, "ALTER DATABASE far SET standard_conforming_strings = off").await;
+    text(&here, r#"DROP ROLE IF EXISTS "x\042\047));CREATE ROLE smuggled;END--""#).await;
+    assert_eq!(text(&here, "SELECT to_regrole('smuggled') IS NULL").await, "t");
     text(&here, "SET ROLE far_owner").await;
     assert_eq!(refusal(&here, "CREATE DATABASE template1").await, "42P04");
     text(&here, "RESET ROLE").await;

@@ -51,7 +51,9 @@ impl Executor {
         if let Some((_, known)) = self.boundaries.iter().find(|(known, _)| **known == *text) {
             return Ok(vec![known.clone()]);
         }
-        let statements = match self.settings.cached().has_standard_strings {
+        // The node quotes its own texts by the standard, whatever a database's owner has set.
+        let is_standard = self.client.is_internal || self.settings.cached().has_standard_strings;
+        let statements = match is_standard {
             true => self.client.watched(|| parse(text))?,
             false => self.client.watched(|| with_legacy_strings(text))?,
         };
