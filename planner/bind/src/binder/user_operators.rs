@@ -8,8 +8,8 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::built_in::{PG_OPERATOR, Row};
 use quorate_catalog::listed::ListedDef;
 use quorate_catalog::listed::operators::{Cast, Operator};
-use quorate_catalog::roles::Rights;
 use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::roles::{On, Rights};
 use quorate_catalog::routines::RoutineType;
 use quorate_catalog::routines::aggregates::SupportFunction;
 use quorate_functions::cast::Context;
@@ -134,10 +134,21 @@ impl<'a> Binder<'a> {
                 Some(result) => return result,
                 None => {}
             }
-            binder.require_name(def.id.oid());
+            binder.require_operator(def);
             binder.used_operator = Some(def.id);
             binder.call_behind(&operator.function, &operator.operands, operands)
         })
+    }
+
+    /// Naming an operator needs `USAGE` on its schema.
+    fn require_operator(&mut self, def: &ListedDef) {
+        self.require_name(def.id.oid());
+        let schema = self.context.catalog.schema_object(def.name.schema());
+        if !self.reader.is_stored
+            && let Ok(On::Object(id) | On::Public(id)) = schema
+        {
+            self.require(id, Rights::USAGE, None);
+        }
     }
 
     /// A prefix operator that sqlparser has no node for.
