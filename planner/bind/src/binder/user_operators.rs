@@ -69,7 +69,24 @@ impl<'a> Binder<'a> {
         if !self.looks_up() || catalog.operators().next().is_none() {
             return Vec::new();
         }
-        catalog.visible_operators(&QualifiedName::unqualified(symbol), &self.reader.path)
+        let name = QualifiedName::unqualified(symbol);
+        let mut all = catalog.visible_operators(&name, &self.reader.path);
+        all.retain(|(def, operator)| !self.is_behind_extension(def, operator));
+        all
+    }
+
+    /// Whether an extension in an earlier schema of the path has an operator for the same values.
+    fn is_behind_extension(&self, def: &ListedDef, operator: &Operator) -> bool {
+        let catalog = self.context.catalog;
+        let oid_of = |ty: &RoutineType| ty.values(catalog).ok().flatten().map(|ty| ty.oid());
+        let hides = |row: Row| {
+            let sides = ["oprleft", "oprright"].map(|side| row.number::<u32>(side));
+            let sides = sides.into_iter().filter(|oid| *oid != 0).map(Some);
+            row.extension().is_some()
+                && sides.eq(operator.operands.iter().map(oid_of))
+                && self.names().comes_first(row.extension(), def.name.schema()) == Some(true)
+        };
+        PG_OPERATOR.named(&operator.symbol).any(hides)
     }
 
     /// The operators that a binary or prefix operator may stand for.
