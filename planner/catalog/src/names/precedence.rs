@@ -9,6 +9,7 @@ use quorate_types::names::QualifiedName;
 use quorate_types::simple::{Simple, is_of_extension};
 
 use super::{Names, is_temporary};
+use crate::built_in::PG_PROC;
 use crate::roles::On;
 use crate::routines::RoutineType;
 use crate::schemas::PG_CATALOG;
@@ -29,7 +30,11 @@ fn is_recent(name: &str, is_resolved: bool) -> bool {
 fn runs_foreign_code(def: &TypeDef, catalog: &CatalogSnapshot) -> bool {
     let access = catalog.access();
     let casts = catalog.casts().flat_map(|(_, cast)| &cast.types);
-    let mut served = casts.chain(catalog.operators().flat_map(|(_, of)| &of.operands));
+    let operands = catalog.operators().flat_map(|(_, of)| &of.operands);
+    // With the type, such a routine would hide the built-in function.
+    let rivals = catalog.routines().filter(|of| PG_PROC.named(of.name.local()).next().is_some());
+    let arguments = rivals.flat_map(|of| &of.arguments).map(|argument| &argument.ty);
+    let mut served = casts.chain(operands).chain(arguments);
     let has_code = def.domain().is_some()
         || served.any(|ty| matches!(ty, RoutineType::Defined { id, .. } if *id == def.id));
     has_code && !access.is_superuser(access.owner(On::Object(def.id)))
