@@ -197,7 +197,11 @@ impl Activation {
         source: &Source,
         destination: Option<&Destination>,
     ) -> SqlResult<()> {
-        let limit = destination.map(|destination| if destination.is_strict { 2 } else { 1 });
+        // As in PostgreSQL, a dynamic statement runs to its end.
+        let is_dynamic = matches!(source, Source::Dynamic(..));
+        let limit = destination
+            .filter(|_| !is_dynamic)
+            .map(|destination| if destination.is_strict { 2 } else { 1 });
         let plan = loop {
             let Source::Static(query) = source else { break None };
             let plan = self.plan_of(*query, limit).map_err(|error| self.planning_failed(error));
@@ -226,7 +230,9 @@ impl Activation {
                     return Err(error
                         .with_hint("Make sure the query returns a single row, or use LIMIT 1."));
                 }
-                let count = outcome.written.unwrap_or(first.is_some().into());
+                let has_more = is_dynamic && !*is_strict && first.is_some();
+                let rest = if has_more { outcome.count().await? } else { 0 };
+                let count = outcome.written.unwrap_or(u64::from(first.is_some()) + rest);
                 self.store_row(targets, first.unwrap_or_default(), &outcome.columns())
                     .await
                     .map(|()| count)?
