@@ -7,7 +7,7 @@ use quorate_ddl::views::{RelationKind, ViewOp};
 use quorate_syntax::print::literal;
 use quorate_types::error::{SqlResult, SqlState};
 use quorate_types::text::to_text;
-use quorate_types::{PgType, RowType};
+use quorate_types::{FormatSettings, PgType, RowType, style};
 
 use crate::Host;
 use crate::plans::{binder, parsed};
@@ -53,18 +53,31 @@ pub(crate) fn with_values(
         // The command reports any other error itself.
         places => places.unwrap_or_default(),
     };
+    let has_values = !places.is_empty();
     let mut text = statement.text.to_string();
     for (place, input) in places {
         let field = RowType::in_type(input.ty)
             .zip(input.field)
             .map(|(row, place)| row.def().fields[place].1);
         let ty = field.unwrap_or(if input.ty == PgType::Unknown { PgType::Text } else { input.ty });
-        let value = to_text(&values[input.variable].datum(input.field)?, ty)?;
+        let value = values[input.variable].datum(input.field)?;
+        // Other styles drop digits, or write the abbreviation of a zone.
+        let value = style::with(FormatSettings::default(), || to_text(&value, ty))?;
         let value = value.map_or(String::from("NULL"), |value| literal(&value));
         text.replace_range(
             start + place.start..start + place.end,
             &format!("CAST({value} AS {ty})"),
         );
     }
-    parsed(&text)
+    let mut command = parsed(&text)?;
+    if has_values
+        && let StatementKind::Ddl(DdlOp::View(ViewOp::Create(new))) = &mut command.kind
+        && let Ok(tree) = parsed(sql).and_then(|query| query.tree_with_literals())
+        && let Ok(bound) = binder(host).with_variables(variables).statement(&tree)
+    {
+        // A variable gives its name to a column, which its literal does not.
+        let names = bound.results.iter().flatten().skip(new.columns.len());
+        new.columns.extend(names.map(|column| column.name.clone()));
+    }
+    Ok(command)
 }
