@@ -5,8 +5,10 @@ use quorate_types::array::{array_of, element_of};
 use quorate_types::simple::composite::{RowDef, RowType};
 
 use super::{DomainDef, TypeDef, TypeKind};
+use crate::CatalogSnapshot;
+use crate::ids::ObjectId;
 use crate::tables::TableDef;
-use crate::tables::columns::{ColumnDef, DomainUse};
+use crate::tables::columns::{ColumnDef, DefaultExpr, DomainUse};
 
 impl TableDef {
     /// Gives the columns of a type another definition of it.
@@ -17,6 +19,16 @@ impl TableDef {
 }
 
 impl ColumnDef {
+    /// The default of its domain, which a column keeps unless it has its own.
+    pub fn default_of_domain(&self, catalog: &CatalogSnapshot) -> Option<DefaultExpr> {
+        let is_plain = self.generated.is_none() && self.identity.is_none();
+        let domain = self.domain.as_ref().filter(|domain| is_plain && !domain.is_array)?;
+        match &catalog.type_by_id(ObjectId::of_oid(domain.oid)?)?.kind {
+            TypeKind::Domain(def) => def.default.clone(),
+            _ => None,
+        }
+    }
+
     /// Takes over another definition of its type.
     pub fn replace_type(&mut self, old: &TypeDef, new: &TypeDef) {
         if !old.is_of(self) {

@@ -153,6 +153,9 @@ impl Like {
             if including.defaults && of.identity.is_none() {
                 copy.default.clone_from(&of.default);
             }
+            if copy.default.is_none() {
+                copy.default = copy.default_of_domain(catalog);
+            }
         }
         if including.constraints {
             let checks = source.checks.iter().cloned();
