@@ -17,7 +17,7 @@ use quorate_types::collation::CollationId;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::Lease;
-use quorate_types::{PgType, RowType};
+use quorate_types::{PgType, RowType, style};
 
 use crate::Host;
 use crate::program::{Program, QueryId, Scope};
@@ -308,7 +308,9 @@ impl Plans {
         if let Some((plan, _)) = self.queries[query].read().iter().find(fits) {
             return Ok(Arc::clone(plan));
         }
-        let (plan, dependencies) = Dependencies::record(catalog, make);
+        // All sessions use the plan, so no literal in it may mean the present.
+        let timeless = || style::fixed(style::current(), make);
+        let (plan, dependencies) = Dependencies::record(catalog, timeless);
         let plan = Arc::new(plan?);
         let mut kept = self.queries[query].write();
         kept.truncate(PLANS_MAX - 1);

@@ -132,7 +132,9 @@ pub fn simplify(expr: &mut Expr) -> SqlResult<()> {
                 simplify_rel(&mut subquery.rel)?;
             }
             expr.args.iter_mut().try_for_each(simplify)?;
-            rewritten(expr).map_or_else(|| folded(expr), |expr| Ok(Some(expr)))?
+            // A plan outlives the moment that a text such as `now` means.
+            let timeless = |expr: &Expr| style::fixed(style::current(), || folded(expr));
+            rewritten(expr).map_or_else(|| timeless(expr), |expr| Ok(Some(expr)))?
         }
     };
     if let Some(simpler) = simpler {
