@@ -9,12 +9,14 @@ use quorate_catalog::routines::lookup::marked_overload;
 use quorate_catalog::routines::{RoutineDef, RoutineKind};
 use quorate_functions::operators::operator_of_function;
 use quorate_types::PgType;
+use quorate_types::collation::{Derived, Origin};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use sqlparser::ast;
 
 use super::access::Access;
 use super::collations::plain_array;
+use super::derivation::{is_collatable, with_collation};
 use super::expr::name_parts;
 use super::inlining::is_strict;
 use super::items::Place;
@@ -74,16 +76,24 @@ impl Binder<'_> {
         let def = &found.def;
         let catalog = self.context.catalog;
         let parts = def.aggregate.as_ref().ok_or_else(|| SqlError::internal("no aggregate"))?;
-        let collation = self.shared_collation(written.values()).typed();
+        let collation = self.shared_collation(written.values());
         let state = found.type_of(parts.state, catalog)?.without_modifier();
-        let state = state.with_collated_texts(collation);
+        let state = state.with_collated_texts(collation.typed());
+        // No type shows a collation that orders by bytes.
+        let param = |place: usize, ty: PgType| {
+            let value = Expr::new(Kind::Param(place), ty, Vec::new());
+            match is_collatable(ty) && collation.bytewise().is_some() {
+                true => with_collation(value, Derived::new(collation, Origin::Implicit)),
+                false => value,
+            }
+        };
         // A value may become the state, so both must be stored alike.
         let mut args = Vec::new();
-        let mut params = vec![Expr::new(Kind::Param(0), state, vec![])];
+        let mut params = vec![param(0, state)];
         for arg in self.with_inputs(found, written, None)?.1 {
             let ty = arg.ty.without_modifier();
             args.push(self.convert(arg, ty, false)?);
-            params.push(Expr::new(Kind::Param(params.len()), ty, Vec::new()));
+            params.push(param(params.len(), ty));
         }
         let (step, is_strict) = self.support_call(def, &parts.step, params.clone())?;
         if !is_stored_as(step.ty.without_modifier(), state) {
