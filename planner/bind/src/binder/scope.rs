@@ -244,7 +244,7 @@ impl Binder<'_> {
         ty: RowType,
         is_explicit: bool,
     ) -> SqlResult<Expr> {
-        let field = |((_, value), ty)| self.convert(value, ty, is_explicit);
+        let field = |((_, value), ty)| self.converted_field(value, ty, is_explicit);
         let args = fields.into_iter().zip(ty.types()).map(field).collect::<SqlResult<_>>()?;
         Ok(Expr::new(Kind::Row, ty.ty(), args))
     }

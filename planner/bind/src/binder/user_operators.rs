@@ -260,6 +260,21 @@ impl<'a> Binder<'a> {
         }
     }
 
+    /// Converts an item of a row constructor to the type of its field.
+    pub(super) fn converted_field(
+        &mut self,
+        value: Expr,
+        to: PgType,
+        is_explicit: bool,
+    ) -> SqlResult<Expr> {
+        let context = if is_explicit { Context::Explicit } else { Context::Assignment };
+        let value = match self.user_cast(&value, to, context)? {
+            Some(cast) => self.apply_cast(cast, value)?,
+            None => value,
+        };
+        self.convert(value, to, is_explicit)
+    }
+
     /// An operand of `||`, which casts a value to text if the other operand is one.
     pub(super) fn concatenated(&mut self, value: Expr, other: PgType) -> SqlResult<Expr> {
         let meets_text = other == PgType::Unknown || other.is_string();

@@ -9,6 +9,7 @@ use quorate_catalog::names::public_alone;
 use quorate_catalog::routines::aggregates::SupportFunction;
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::routines::{RoutineKind, RoutineType};
+use quorate_catalog::types::TypeKind;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -163,6 +164,15 @@ impl NewCast {
         let function = self.function(types, catalog)?;
         if types[0] == types[1] {
             return Err(invalid("source data type and target data type are the same"));
+        }
+        // PostgreSQL also calls such a function whenever it writes the value as JSON.
+        if let RoutineType::Defined { id, is_array: false } = types[0]
+            && catalog.type_by_id(id).is_some_and(|def| !matches!(def.kind, TypeKind::Composite(_)))
+            && function.is_some()
+            && types[1].oid(catalog) == PgType::Json.oid()
+        {
+            return Err(SqlError::unsupported("a function that casts this type to json")
+                .with_hint("Call the function by its name."));
         }
         let oids = types.map(|ty| ty.oid(catalog));
         let mut built_in = PG_CAST.rows();

@@ -154,6 +154,13 @@ fn resolve_conversion(
     let mut sql = using.clone().unwrap_or_else(|| quoted(&column.name));
     match build.resolve(&mut sql, Some(table), &Role::Fill(column)) {
         Err(error) if error.sqlstate == SqlState::INSUFFICIENT_PRIVILEGE => return Err(error),
+        // The copy would not apply the cast of a user.
+        Err(error)
+            if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
+                && build.catalog.casts().next().is_some() =>
+        {
+            return Err(error.with_hint("Write the conversion out: USING column::type."));
+        }
         // Other errors are reported when the copy is planned.
         Err(_) => return Ok(()),
         Ok(()) => {}
