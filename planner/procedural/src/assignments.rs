@@ -17,6 +17,9 @@ use crate::values::{Content, Typed, Value, field_of, record_of};
 /// The size from which a value makes the memory of all variables count.
 const LARGE_BYTES: usize = 32 << 10;
 
+/// The depth of calls beyond which their inputs count, and their variables in small steps.
+const SHALLOW_DEPTH_MAX: u16 = 16;
+
 /// The most elements of an array, as in PostgreSQL.
 const ELEMENTS_MAX: usize = (1 << 27) - 1;
 
@@ -67,7 +70,18 @@ impl Activation {
             return Ok(());
         }
         let total = self.values.iter().map(Value::bytes).sum();
-        self.charge.get_or_insert_with(|| Ledger::shared().working_memory()).set(total)
+        let is_deep = self.nesting.depth > SHALLOW_DEPTH_MAX;
+        let open = if is_deep { Ledger::nested_memory } else { Ledger::working_memory };
+        self.charge.get_or_insert_with(|| open(Ledger::shared())).set(total)
+    }
+
+    /// Counts the inputs of a deep call. The watchdog forgets them whenever the statement waits.
+    pub fn charge_inputs(&mut self) -> SqlResult<()> {
+        if self.nesting.depth <= SHALLOW_DEPTH_MAX {
+            return Ok(());
+        }
+        let bytes = self.values.iter().map(Value::bytes).sum();
+        self.charge_for(bytes)
     }
 
     pub async fn assign(&mut self, target: &Target, value: QueryId) -> SqlResult<()> {

@@ -128,6 +128,7 @@ pub fn call(
         for ((_, variable), value) in variables.filter(|(place, _)| is_input(*place)).zip(args) {
             *variable = Value::new(value, variable.ty)?;
         }
+        activation.charge_inputs()?;
         activation.interpret().await?;
         // As in PostgreSQL, a `void` function in SQL returns NULL.
         let is_void = call.result == PgType::Void && call.def.language == Language::PlPgSql;
@@ -198,6 +199,7 @@ pub fn fire(
             .iter_mut()
             .zip(about)
             .for_each(|(variable, value)| variable.content = Content::Scalar(value));
+        activation.charge_inputs()?;
         activation.interpret().await?;
         Ok(match &mut activation.result.content {
             Content::Fields(fields) => Some(std::mem::take(fields)),

@@ -115,6 +115,11 @@ impl Ledger {
     pub fn working_memory(&'static self) -> Charge {
         Charge { ledger: self, budget: Budget::Working, bytes: 0 }
     }
+
+    /// Opens a charge of working memory for one of many nested calls. Little of it is free.
+    pub fn nested_memory(&'static self) -> Charge {
+        Charge { ledger: self, budget: Budget::Nested, bytes: 0 }
+    }
 }
 
 /// The memory of one query's joins, sorts and groups.
@@ -219,6 +224,8 @@ impl Account {
 enum Budget {
     Transactions,
     Working,
+    /// The same budget in smaller steps.
+    Nested,
 }
 
 impl Budget {
@@ -227,7 +234,7 @@ impl Budget {
             Self::Transactions => {
                 ("the node's open transactions hold", "Try again when others have ended")
             }
-            Self::Working => (
+            Self::Working | Self::Nested => (
                 "out of memory: the node's statements need",
                 "Statements are planned whole and computed in batches of rows. Use shorter \
                  statements or values",
@@ -251,6 +258,7 @@ impl Charge {
         match self.budget {
             Budget::Transactions => (&self.ledger.transactions, CHARGE_STEP),
             Budget::Working => (&self.ledger.working, WORKING_STEP),
+            Budget::Nested => (&self.ledger.working, CHARGE_STEP),
         }
     }
 
@@ -313,6 +321,15 @@ mod tests {
         sort.try_grow(100, sort.reserved()).expect("it fits");
         sort.try_grow(100, sort.reserved()).expect_err("it leaves room for others");
         assert!(join.check().is_ok());
+    }
+
+    #[test]
+    fn nested_calls_are_charged_for_what_a_statement_gets_free() {
+        let ledger = ledger(None);
+        let mut large = ledger.working_memory();
+        large.set(BUDGET_BYTES_MIN).expect("it fits");
+        ledger.working_memory().set(WORKING_STEP - 1).expect("it is small");
+        ledger.nested_memory().set(WORKING_STEP - 1).expect_err("full");
     }
 
     #[test]
