@@ -26,6 +26,7 @@ use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
+use quorate_planner::memory::{Charge, Ledger};
 use quorate_planner::session::notify::NotifyAccess;
 use quorate_proto::pb::{self, node_request};
 use quorate_txn::keys::{self, SystemClass};
@@ -67,6 +68,22 @@ struct Pending {
     /// The entries of `queued`, for finding duplicates.
     known: HashSet<(String, String)>,
     channels: Vec<(Option<String>, bool)>,
+    /// The memory of `queued` and `known`, which counts as that of the transaction.
+    bytes: usize,
+    charge: Option<Charge>,
+}
+
+impl Pending {
+    fn set_bytes(&mut self, bytes: usize) -> Result<(), SqlError> {
+        self.charge.get_or_insert_with(|| Ledger::shared().charge()).set(bytes)?;
+        self.bytes = bytes;
+        Ok(())
+    }
+}
+
+/// The memory of a pending notification, which is kept twice.
+fn bytes_of(entry: &(String, String)) -> usize {
+    2 * (size_of::<(String, String)>() + entry.0.len() + entry.1.len())
 }
 
 fn too_long(what: &str) -> SqlError {
@@ -83,6 +100,9 @@ impl NotifyAccess for PendingNotifications {
         let mut pending = self.0.lock();
         for later in pending.queued.split_off(queued) {
             pending.known.remove(&later);
+            let bytes = pending.bytes - bytes_of(&later);
+            // Giving memory back does not fail.
+            _ = pending.set_bytes(bytes);
         }
         pending.channels.truncate(channels);
     }
@@ -97,7 +117,10 @@ impl NotifyAccess for PendingNotifications {
         let new = (channel.to_owned(), payload.to_owned());
         let mut pending = self.0.lock();
         // Duplicates are sent once.
-        if pending.known.insert(new.clone()) {
+        if !pending.known.contains(&new) {
+            let bytes = pending.bytes + bytes_of(&new);
+            pending.set_bytes(bytes)?;
+            pending.known.insert(new.clone());
             pending.queued.push(new);
         }
         Ok(())

@@ -9,6 +9,17 @@ use super::settings::SessionSettings;
 
 /// The most notices that wait. A statement may raise one for each row that it reads.
 const WAITING_MAX: usize = 10_000;
+/// A notice of more than `SMALL_BYTES` waits only while all together have at most `BYTES_MAX`.
+const SMALL_BYTES: usize = 2 << 10;
+const BYTES_MAX: usize = 32 << 20;
+
+/// The length of the texts of a notice.
+fn length(notice: &Notice) -> usize {
+    let of = &notice.fields;
+    let names = [&of.schema, &of.table, &of.column, &of.data_type, &of.constraint];
+    let others = [&of.detail, &of.hint, &of.context].into_iter().chain(names);
+    of.message.len() + others.flatten().map(String::len).sum::<usize>()
+}
 
 /// The notices of a session, in the order in which they were raised.
 #[derive(Debug, Default)]
@@ -26,7 +37,15 @@ impl NoticeSink for Notices {
     fn raise(&self, notice: Notice) {
         let mut waiting = self.0.lock();
         if waiting.len() < WAITING_MAX {
-            waiting.push(notice);
+            let bytes = length(&notice);
+            let fits = bytes <= SMALL_BYTES
+                || bytes + waiting.iter().map(length).sum::<usize>() <= BYTES_MAX;
+            waiting.push(if fits {
+                notice
+            } else {
+                let message = format!("a notice of {bytes} bytes was dropped");
+                Notice { severity: notice.severity, ..Notice::warning(SqlState::WARNING, message) }
+            });
         } else if waiting.len() == WAITING_MAX {
             let message = format!("notices after the first {WAITING_MAX} were dropped");
             waiting.push(Notice::warning(SqlState::WARNING, message));
@@ -58,5 +77,18 @@ impl Notices {
         let mut notices = std::mem::take(&mut *self.0.lock());
         notices.retain(|notice| settings.wants_notice(notice.severity));
         notices
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_notices_are_dropped_beyond_a_total() {
+        let notices = Notices::default();
+        (0..40).for_each(|_| notices.warn(SqlState::WARNING, "x".repeat(1 << 20)));
+        assert_eq!(notices.count(), 40);
+        assert!(notices.0.lock().iter().map(length).sum::<usize>() <= BYTES_MAX + SMALL_BYTES);
     }
 }
