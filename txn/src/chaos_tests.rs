@@ -263,6 +263,7 @@ impl World {
                     value: Bytes::from(format!("t{id}")),
                     read_at: if insert { 0 } else { read_at.0 },
                     must_be_absent: insert,
+                    is_held: false,
                 }
             })
             .collect();

@@ -68,6 +68,7 @@ pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck
 
 /// Makes a write do the work of a check of its key.
 pub(crate) fn absorb(write: &mut pb::Write, check: &pb::ReadCheck) {
+    write.is_held |= check.held.is_some();
     write.read_at = match write.read_at {
         // The write itself did not read the key.
         0 => check.read_at,

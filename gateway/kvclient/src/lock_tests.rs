@@ -1,10 +1,11 @@
 //! Row locks over a cluster of fakes.
 
 use bytes::Bytes;
-use quorate_catalog::kv::{KvTxn as _, LockStrength, LockWait, RowLock};
+use quorate_catalog::kv::{KvTxn as _, LockStrength, LockWait, RowLock, WriteOp};
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
+use quorate_types::error::SqlState;
 
 use super::Txn;
 use super::locks::{Locks, Wanted};
@@ -84,4 +85,28 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
     assert_eq!(held.confirm(&wanted.who).await, Some(keys[0].clone()));
     held.release_keys(&keys);
     assert_eq!(held.confirm(&wanted.who).await, None, "it has nothing to miss");
+}
+
+/// Another transaction may have used the lock meanwhile, without a change of the row (rule W7).
+#[tokio::test]
+async fn a_write_of_a_row_does_not_hide_the_loss_of_its_lock() {
+    let (_, kv) = cluster();
+    write(&kv, &["a"], "0").await.unwrap();
+    let txn = Txn::begin(kv.clone(), true);
+    txn.follow_grants(&std::sync::Arc::default());
+    let txn = txn.statement(StatementInfo::default());
+    let key = Bytes::from("a");
+    txn.lock(vec![key.clone()], nowait()).await.unwrap();
+    txn.write(WriteOp::put("a", "1")).unwrap();
+    let intent = txn.intent().unwrap();
+    let unlock = pb::UnlockRequest {
+        owner_id: intent.lock_owner.unwrap().to_bytes(),
+        keys: vec![key.clone()],
+        sequence: u64::MAX,
+        ..Default::default()
+    };
+    let request = Outgoing { key, body: Body::Unlock(unlock) };
+    assert!(kv.sender().round(vec![request], ATTEMPT_TIMEOUT).await[0].is_ok());
+    let error = kv.clone().commit(intent).await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
 }

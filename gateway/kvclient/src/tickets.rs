@@ -75,7 +75,7 @@ impl Receipt {
     /// The write at the anchor: a delete of a key that does not exist, which leaves no version.
     pub(crate) fn write(&self) -> pb::Write {
         let (key, value) = (self.txn.anchor.clone(), self.result.clone());
-        pb::Write { key, value, delete: true, read_at: 0, must_be_absent: true }
+        pb::Write { key, value, delete: true, must_be_absent: true, ..Default::default() }
     }
 }
 

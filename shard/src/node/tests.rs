@@ -248,6 +248,7 @@ impl Cluster {
             value: Bytes::copy_from_slice(value),
             read_at: self.any().clock().now().0,
             must_be_absent: false,
+            is_held: false,
         }
     }
 

@@ -89,6 +89,7 @@ impl Args {
             value: if value == "-" { Bytes::new() } else { Bytes::from(value.clone()) },
             read_at,
             must_be_absent: self.has("absent"),
+            is_held: false,
         });
         Ok(writes.collect())
     }

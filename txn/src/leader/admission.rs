@@ -243,9 +243,17 @@ impl LeaderState {
     }
 
     /// The row lock that blocks a write, unless the write was prepared before: a prepare is not
-    /// taken back. A new row yields only to an owner that adds the key or may delete it (W1).
+    /// taken back. A new row yields only to an owner that adds the key or may delete it (W1). A
+    /// write that relies on a lost lock is refused without a blocker (W7).
     pub(super) fn row_in_the_way(&self, candidate: &Candidate<'_>) -> Option<pb::RangeError> {
+        let owner = candidate.lock_owner.unwrap_or_default();
         candidate.writes.iter().find_map(|write| {
+            if write.is_held
+                && !self.rows.holds_since(&write.key, owner, u64::MAX)
+                && self.table.held(&write.key).is_none()
+            {
+                return Some(busy(&write.key, Vec::new()));
+            }
             let mode = if write.must_be_absent { Mode::KeyShare } else { Mode::of_write(write) };
             let other = self.rows.against_write(&write.key, candidate.lock_owner, mode)?;
             if self.table.held(&write.key).is_some() {

@@ -99,6 +99,7 @@ impl Buffered {
             value: self.last.value.clone().unwrap_or_default(),
             read_at: self.read_at.0,
             must_be_absent: self.must_be_absent,
+            is_held: false,
         }
     }
 

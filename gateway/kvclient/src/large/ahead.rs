@@ -54,7 +54,7 @@ impl Txn {
         let mut ingestion = Ingestion::new(&self.kv);
         let mut others = WriteBuffer::default();
         for write in writes {
-            let pb::Write { key, delete, value, read_at, must_be_absent } = write?;
+            let pb::Write { key, delete, value, read_at, must_be_absent, .. } = write?;
             if !self.locks.is_unshared(&key) {
                 let value = (!delete).then_some(value);
                 others.add(WriteOp { key, value, must_be_absent }, Timestamp(read_at));

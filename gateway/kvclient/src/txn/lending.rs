@@ -48,7 +48,7 @@ pub struct Borrowed {
 }
 
 fn operation_of(write: pb::Write) -> (WriteOp, Timestamp) {
-    let pb::Write { key, delete, value, read_at, must_be_absent } = write;
+    let pb::Write { key, delete, value, read_at, must_be_absent, .. } = write;
     (WriteOp { key, value: (!delete).then_some(value), must_be_absent }, Timestamp(read_at))
 }
 

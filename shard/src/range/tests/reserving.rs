@@ -124,7 +124,7 @@ async fn load_and_change() -> bool {
     let change = |number| {
         let value = Bytes::from("changed");
         let read_at = loaded_at.0;
-        pb::Write { key: row(number), value, delete: number == 2, read_at, must_be_absent: false }
+        pb::Write { key: row(number), value, delete: number == 2, read_at, ..Default::default() }
     };
     let changed_at = bench.lock_part(2, (0..ROWS).map(change).collect(), 0).await;
     locked_at = bench.replica.applied_index();
