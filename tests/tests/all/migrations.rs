@@ -56,6 +56,24 @@ async fn a_migration_keeps_the_rows_that_came_after_its_snapshot() {
     }
 }
 
+/// The trigger must not look for seats before the delete has its lock.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trigger_outside_a_block_runs_under_the_lock_of_its_row() {
+    let database = Database::alone().await;
+    let (one, other) = sessions(&database).await;
+    let schema = "CREATE TABLE show AS SELECT 1 AS id; CREATE TABLE seat (n int); \
+        CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+        IF EXISTS (TABLE seat) THEN RAISE 'in use'; END IF; \
+        PERFORM pg_sleep(1); RETURN old; END $$; \
+        CREATE TRIGGER guard BEFORE DELETE ON show FOR EACH ROW EXECUTE FUNCTION guard()";
+    text(&one, schema).await;
+    text(&one, "SET default_transaction_isolation = 'read committed'").await;
+    text(&other, "BEGIN; TABLE show FOR SHARE; INSERT INTO seat VALUES (1)").await;
+    let commit = text(&other, "SELECT pg_sleep(0.3); COMMIT");
+    let (state, _) = tokio::join!(refusal(&one, "DELETE FROM show"), commit);
+    assert_eq!(state, "P0001");
+}
+
 /// R7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_holder_of_a_lock_sees_what_the_previous_one_wrote() {

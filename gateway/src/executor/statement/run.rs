@@ -133,7 +133,8 @@ impl Executor {
 
     /// An autocommit statement that cannot be retried after a conflict locks its rows from the
     /// start, and those that its transaction has already written. That includes one which may
-    /// release an advisory lock.
+    /// release an advisory lock. So does one with triggers or volatile routines: their statements
+    /// rely on those locks for what they read, and the commit does not check that.
     async fn lock_unless_repeatable(&self, plan: &Prepared) -> Result<(), SqlError> {
         let may_unlock = || {
             (plan.asks_for_advisory_locks() || plan.may_call_routines())
@@ -141,7 +142,7 @@ impl Executor {
         };
         match &self.txn.state {
             State::Implicit(open)
-                if (!self.situation.can_repeat || may_unlock())
+                if (!self.situation.can_repeat || plan.can_nest() || may_unlock())
                     && !open.txn.locks_before_writing() =>
             {
                 Box::pin(open.txn.lock_written()).await
