@@ -12,6 +12,8 @@ use quorate_txn::clock::NodeClock;
 #[derive(Debug, Default)]
 pub struct Grants {
     last: AtomicU64,
+    /// The clock when a write last got its row locks.
+    last_write: AtomicU64,
     /// The number of grants, with those of the row locks that writes got without a wait.
     count: AtomicU64,
 }
@@ -26,9 +28,21 @@ impl Grants {
     /// Forgets the last grant, because a stand-in now serves another session.
     pub fn forget_last(&self) {
         self.last.store(0, Ordering::Relaxed);
+        self.last_write.store(0, Ordering::Relaxed);
     }
 
-    pub(crate) fn count_one(&self) {
+    /// Records the row locks of a write.
+    pub(crate) fn note_write(&self, clock: &NodeClock) {
+        self.last_write.fetch_max(clock.now().0, Ordering::Relaxed);
+        self.count_one();
+    }
+
+    /// Makes the row locks of writes count as grants, because a routine may check under them.
+    pub(crate) fn include_writes(&self) {
+        self.last.fetch_max(self.last_write.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    fn count_one(&self) {
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 

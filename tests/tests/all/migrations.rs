@@ -94,6 +94,23 @@ async fn the_holder_of_a_lock_sees_what_the_previous_one_wrote() {
     }
 }
 
+/// R7
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trigger_sees_what_the_previous_holder_of_its_row_wrote() {
+    let database = Database::alone().await;
+    let (one, other) = sessions(&database).await;
+    let schema = "CREATE TABLE show AS SELECT 1 AS id; CREATE TABLE seat (n int); \
+        CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+        IF EXISTS (TABLE seat) THEN RAISE 'in use'; END IF; RETURN old; END $$; \
+        CREATE TRIGGER guard BEFORE DELETE ON show FOR EACH ROW EXECUTE FUNCTION guard()";
+    text(&one, schema).await;
+    text(&one, "BEGIN; TABLE show").await;
+    // The write lies beyond the snapshot's uncertainty window.
+    text(&other, "SELECT pg_sleep(0.3)").await;
+    text(&other, "BEGIN; TABLE show FOR SHARE; INSERT INTO seat VALUES (1); COMMIT").await;
+    assert_eq!(refusal(&one, "DELETE FROM show").await, "P0001");
+}
+
 /// Q1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_values_of_a_sequence_ascend_across_nodes() {

@@ -409,6 +409,7 @@ impl KvTxn for Txn {
 
     fn nested(&self) -> Arc<dyn KvTxn> {
         self.keep_all_locks();
+        self.state.lock().grants.iter().for_each(|grants| grants.include_writes());
         Arc::new(self.statement(self.current.info.clone()))
     }
 
@@ -479,7 +480,7 @@ impl KvTxn for Txn {
             state.charge(0)?;
         }
         if how.for_write {
-            self.state.lock().grants.iter().for_each(|grants| grants.count_one());
+            self.state.lock().grants.iter().for_each(|grants| grants.note_write(self.kv.clock()));
         } else if !is_reference {
             self.note_grant();
         }
