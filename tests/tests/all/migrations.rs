@@ -14,6 +14,18 @@ async fn sessions(database: &Database) -> (Client, Client) {
     (connect(0).await, connect(1).await)
 }
 
+/// W1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_a_unique_key_outside_a_block_waits_for_key_share() {
+    let database = Database::alone().await;
+    let (one, other) = sessions(&database).await;
+    text(&one, "CREATE TABLE p (id int PRIMARY KEY, code int UNIQUE)").await;
+    text(&one, "INSERT INTO p VALUES (1, 1)").await;
+    text(&other, "BEGIN; TABLE p FOR KEY SHARE").await;
+    text(&one, "SET lock_timeout = '300ms'").await;
+    assert_eq!(refusal(&one, "UPDATE p SET code = 2 WHERE id = 1").await, "55P03");
+}
+
 const MIGRATIONS: [&str; 3] = [
     "LOCK TABLE t; CREATE TABLE next AS TABLE t; DROP TABLE t; ALTER TABLE next RENAME TO t",
     "ALTER TABLE t ADD w int; UPDATE t SET w = v; ALTER TABLE t DROP v; \

@@ -597,6 +597,9 @@ impl Writer {
             (Some(row), _) => {
                 let after = self.leaves[leaf].stamped_entries(row, frame)?;
                 pending.stream_update(target, [&before, &after], frame.run()?)?;
+                if loses_plain_key([&before, &after]) {
+                    frame.run()?.txn.lock_before_writing();
+                }
                 if has_triggers {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
@@ -712,6 +715,14 @@ impl Writer {
         }
         self.add_returned(frame).await
     }
+}
+
+/// Whether a row loses a secondary key that may be referenced. The commit takes such a write for an
+/// update without keys, so only a lock makes it wait for `FOR KEY SHARE`.
+fn loses_plain_key([before, after]: [&Entries; 2]) -> bool {
+    before.iter().zip(after).skip(1).any(|(old, new)| {
+        old.is_plain && old.unique_key().is_some_and(|key| new.unique_key() != Some(key))
+    })
 }
 
 /// Strengthens the lock on a row if a trigger has changed one of its unique keys. The statement has
