@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Feature, Timestamp, pb};
+use quorate_proto::{Feature, Timestamp, TxnId, pb};
 use quorate_txn::apply::{Floors, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::leader::{Admission, LeaderState};
@@ -347,6 +347,11 @@ impl Replica {
             keys.sort_unstable();
             keys.dedup();
             return resolve(keys).await;
+        }
+        if let ([key], Some(id)) = (&keys[..], TxnId::from_bytes(&txn_id)) {
+            let core = self.core.lock();
+            let behind = core.leader.as_ref().map(|leader| leader.locks_behind(key, id));
+            keys.extend(behind.into_iter().flatten());
         }
         // Each part gets a command of its own, or one entry would occupy the range for long.
         let (parts, others): (Vec<_>, Vec<_>) = match &self.core.lock().leader {

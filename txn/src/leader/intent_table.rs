@@ -9,9 +9,13 @@ use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::commit_hints::{DecidedLock, SEEN_THROUGH_MAX};
 use super::{Ticket, WaitOn, Waiting, Window};
+use crate::config::PART_KEYS_MAX;
 use crate::injected_bugs::Bug;
 use crate::keys::{KeySpan, Pretty};
 use crate::state::{Lock, TxnMeta};
+
+/// The most entries among which the further locks of a transaction are searched.
+const LOCKS_SEARCHED_MAX: usize = 16 * PART_KEYS_MAX;
 
 #[derive(Debug)]
 struct Flight {
@@ -245,6 +249,20 @@ impl LockTable {
         })
     }
 
+    /// The nearest pushable locks of a transaction behind one at a key, as many as fit into a
+    /// request with that one.
+    pub fn pushable_behind(&self, key: &Bytes, id: TxnId) -> Vec<Bytes> {
+        let is_its = |entry: &Entry| {
+            entry.held.as_ref().is_some_and(|held| held.is_pushable && held.txn.id == id)
+        };
+        if !self.entries.get(key).is_some_and(is_its) {
+            return Vec::new();
+        }
+        let near = self.entries.range(key.clone()..).skip(1).take(LOCKS_SEARCHED_MAX);
+        let keys = near.filter(|(_, entry)| is_its(entry)).map(|(key, _)| key.clone());
+        keys.take(PART_KEYS_MAX - 1).collect()
+    }
+
     /// The keys of a span that have a flight or a lock.
     pub fn keys_in<'a>(&'a self, span: &KeySpan) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         self.span(span).map(|(key, _)| key)
@@ -378,5 +396,32 @@ impl fmt::Display for LockTable {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pushable_lock_leads_to_the_next_ones_of_its_transaction() {
+        let mut table = LockTable::default();
+        for (key, id) in [("a", 1), ("b", 1), ("c", 2), ("d", 1), ("e", 3), ("f", 3)] {
+            let ts = Timestamp(1);
+            let lock = Lock {
+                txn: TxnMeta { id: TxnId(id), anchor: Bytes::from("x"), commit_start: ts },
+                min_commit_ts: ts,
+                local_ts: ts,
+                value: None,
+                known_absent: false,
+                part: None,
+                is_pushable: id < 3,
+            };
+            table.hold(Bytes::from(key), &lock);
+        }
+        let behind = |key: &'static str, id| table.pushable_behind(&Bytes::from(key), TxnId(id));
+        assert_eq!(behind("a", 1), [Bytes::from("b"), Bytes::from("d")]);
+        assert!(behind("c", 1).is_empty());
+        assert!(behind("e", 3).is_empty());
     }
 }

@@ -52,6 +52,12 @@ impl LeaderState {
         self.prepared_upto = events.fold(self.prepared_upto, Timestamp::max);
     }
 
+    /// The further locks that are resolved with one that a request has met. A recovery knows only
+    /// that key, and a reader would otherwise need a round of consensus for each of the others.
+    pub fn locks_behind(&self, key: &Bytes, id: TxnId) -> Vec<Bytes> {
+        self.table.pushable_behind(key, id)
+    }
+
     /// The last timestamp whose events fail a check. A prepared transaction has validated long
     /// before its commit timestamp, so it may have missed a committer whose timestamp is lower.
     /// That committer has to find it.
