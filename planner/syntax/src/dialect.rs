@@ -3,7 +3,9 @@
 use std::any::TypeId;
 
 use quorate_types::watchdog;
-use sqlparser::ast::{BinaryOperator, CastKind, DescribeAlias, Expr, Ident, Statement};
+use sqlparser::ast::{
+    BinaryOperator, CastKind, DescribeAlias, Expr, Ident, Statement, UnaryOperator,
+};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -87,6 +89,80 @@ fn prefixed(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let right = parser.parse_subexpr(INNER.prec_value(Precedence::PgOther));
     let left = Box::new(Expr::Identifier(Ident::with_span(span, NO_OPERAND)));
     Some(right.map(|right| Expr::BinaryOp { left, op, right: Box::new(right) }))
+}
+
+/// Reads a prefix operator that sqlparser knows, and its operand. sqlparser ends the operand of a
+/// sign too late, and that of the others too early: `@ a - b` is `@ (a - b)`.
+fn unary(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let op = match &parser.peek_token_ref().token {
+        Token::Plus => UnaryOperator::Plus,
+        Token::Minus => UnaryOperator::Minus,
+        Token::Tilde => UnaryOperator::BitwiseNot,
+        Token::AtSign => UnaryOperator::PGAbs,
+        Token::PGSquareRoot => UnaryOperator::PGSquareRoot,
+        Token::PGCubeRoot => UnaryOperator::PGCubeRoot,
+        Token::DoubleExclamationMark => UnaryOperator::PGPrefixFactorial,
+        Token::Sharp => UnaryOperator::Hash,
+        Token::AtDashAt => UnaryOperator::AtDashAt,
+        Token::AtAt => UnaryOperator::DoubleAt,
+        Token::QuestionMarkDash => UnaryOperator::QuestionDash,
+        Token::QuestionPipe => UnaryOperator::QuestionPipe,
+        _ => return None,
+    };
+    let is_sign = matches!(op, UnaryOperator::Plus | UnaryOperator::Minus);
+    let ends_at = if is_sign { Precedence::AtTz } else { Precedence::PgOther };
+    parser.advance_token();
+    let operand = parser.parse_subexpr(INNER.prec_value(ends_at));
+    Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }))
+}
+
+/// Reads `NOT EXISTS`. sqlparser takes it for one word, but `NOT` also covers an `IS NULL` or a
+/// comparison behind the subquery.
+fn not_exists(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let is = |at, wanted: Keyword| match &parser.peek_nth_token_ref(at).token {
+        Token::Word(word) => word.keyword == wanted,
+        _ => false,
+    };
+    (is(0, Keyword::NOT) && is(1, Keyword::EXISTS)).then_some(())?;
+    parser.advance_token();
+    let operand = parser.parse_subexpr(INNER.prec_value(Precedence::UnaryNot));
+    Some(operand.map(|operand| match operand {
+        Expr::Exists { subquery, negated: false } => Expr::Exists { subquery, negated: true },
+        other => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(other) },
+    }))
+}
+
+/// The operator of a token that matches a pattern.
+fn pattern_operator(token: &Token) -> Option<BinaryOperator> {
+    Some(match token {
+        Token::Tilde => BinaryOperator::PGRegexMatch,
+        Token::TildeAsterisk => BinaryOperator::PGRegexIMatch,
+        Token::ExclamationMarkTilde => BinaryOperator::PGRegexNotMatch,
+        Token::ExclamationMarkTildeAsterisk => BinaryOperator::PGRegexNotIMatch,
+        Token::DoubleTilde => BinaryOperator::PGLikeMatch,
+        Token::DoubleTildeAsterisk => BinaryOperator::PGILikeMatch,
+        Token::ExclamationMarkDoubleTilde => BinaryOperator::PGNotLikeMatch,
+        Token::ExclamationMarkDoubleTildeAsterisk => BinaryOperator::PGNotILikeMatch,
+        _ => return None,
+    })
+}
+
+/// Whether an operator comes next that binds like `||`, and that sqlparser binds more loosely.
+fn is_ordinary_operator(parser: &Parser) -> bool {
+    let token = &parser.peek_token_ref().token;
+    *token == Token::Spaceship
+        || pattern_operator(token).is_some()
+        || qualified_operator(parser).is_some()
+}
+
+/// Whether an expression ends with `ESCAPE` and a literal.
+fn ends_with_escape(expr: &Expr) -> bool {
+    matches!(
+        expr,
+        Expr::Like { escape_char: Some(_), .. }
+            | Expr::ILike { escape_char: Some(_), .. }
+            | Expr::SimilarTo { escape_char: Some(_), .. }
+    )
 }
 
 /// Reads `ANY (…)` or `ALL (…)` after an operator of so many tokens.
@@ -230,6 +306,9 @@ impl Dialect for Postgres {
         if is_alias_like_operator(parser) {
             return Some(Ok(self.prec_unknown()));
         }
+        if is_ordinary_operator(parser) {
+            return Some(Ok(self.prec_value(Precedence::PgOther)));
+        }
         INNER.get_next_precedence(parser)
     }
 
@@ -243,7 +322,9 @@ impl Dialect for Postgres {
                 query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| query)),
             );
         }
-        if let Some(operation) = prefixed(parser) {
+        if let Some(operation) =
+            prefixed(parser).or_else(|| unary(parser)).or_else(|| not_exists(parser))
+        {
             return Some(operation);
         }
         if let Some(construct) =
@@ -296,8 +377,17 @@ impl Dialect for Postgres {
         &self,
         parser: &mut Parser,
         expr: &Expr,
-        _precedence: u8,
+        precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
+        // This operator belongs to the escape, for which the tree has only a literal.
+        if ends_with_escape(expr) && precedence > self.prec_value(Precedence::Like) {
+            return Some(parser.expected_ref("the end of the pattern", parser.peek_token_ref()));
+        }
+        if let Some(op) =
+            pattern_operator(&parser.peek_token_ref().token).filter(|_| is_quantifier(parser, 1))
+        {
+            return Some(quantified(parser, expr, (op, 1)));
+        }
         if let Some(symbol) = operator_before_quantifier(parser) {
             return Some(quantified(parser, expr, (BinaryOperator::Custom(symbol), 1)));
         }

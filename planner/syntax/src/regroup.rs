@@ -1,18 +1,12 @@
 //! Regroups expressions where sqlparser's precedence differs from PostgreSQL's.
 //!
-//! sqlparser reads `a IS DISTINCT FROM b AND c` as if the AND were in brackets, and `- a ^ b` as if
-//! the power were. Brackets in the text are a node of their own and are left alone.
+//! sqlparser reads `a IS DISTINCT FROM b AND c` as if the AND were in brackets. Brackets in the text
+//! are a node of their own and are left alone.
 
 use sqlparser::ast::{BinaryOperator as Op, Expr, UnaryOperator};
 
 /// Regroups an expression; its children are left to the next visits.
 pub fn regroup(expr: &mut Expr) {
-    if let Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } = expr
-        && is_power(inner)
-    {
-        let power = take(inner);
-        *expr = with_minus(power);
-    }
     if swallows(expr) {
         let mut items = Vec::new();
         flatten(take(expr), &mut items);
@@ -23,20 +17,6 @@ pub fn regroup(expr: &mut Expr) {
 
 fn take(expr: &mut Expr) -> Expr {
     std::mem::replace(expr, Expr::Tuple(vec![]))
-}
-
-fn is_power(expr: &Expr) -> bool {
-    matches!(expr, Expr::BinaryOp { op: Op::PGExp, .. })
-}
-
-/// The leftmost base of a power gets the minus.
-fn with_minus(expr: Expr) -> Expr {
-    match expr {
-        Expr::BinaryOp { left, op: Op::PGExp, right } => {
-            Expr::BinaryOp { left: Box::new(with_minus(*left)), op: Op::PGExp, right }
-        }
-        base => Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(base) },
-    }
 }
 
 fn is_logical(expr: &Expr) -> bool {
