@@ -184,6 +184,49 @@ fn quantified(
     })
 }
 
+/// Reads `trim(leading …)` or `trim(trailing …)`. sqlparser forgets the side if a comma follows.
+fn one_sided_trim(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    use sqlparser::ast::TrimWhereField::{Leading, Trailing};
+    let keyword = |at| match &parser.peek_nth_token_ref(at).token {
+        Token::Word(word) => Some(word.keyword),
+        _ => None,
+    };
+    (keyword(0)? == Keyword::TRIM && parser.peek_nth_token_ref(1).token == Token::LParen)
+        .then_some(())?;
+    let side = match keyword(2)? {
+        Keyword::LEADING => Leading,
+        Keyword::TRAILING => Trailing,
+        _ => return None,
+    };
+    parser.advance_token();
+    Some(parser.parse_trim_expr().map(|mut trim| {
+        if let Expr::Trim { trim_where, .. } = &mut trim {
+            *trim_where = Some(side);
+        }
+        trim
+    }))
+}
+
+/// Reads `char '…'` or `bit '…'`. Unlike in a cast, these types have no length of 1 there.
+fn literal_of_any_length(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    use sqlparser::ast::{DataType, ObjectName};
+    let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+    let name = match word.keyword {
+        Keyword::CHAR | Keyword::CHARACTER => Ident::new("bpchar"),
+        Keyword::BIT => Ident::with_quote('"', "bit"),
+        _ => return None,
+    };
+    matches!(parser.peek_nth_token_ref(1).token, Token::SingleQuotedString(_)).then_some(())?;
+    parser.advance_token();
+    Some(parser.parse_value().map(|value| Expr::Cast {
+        kind: CastKind::DoubleColon,
+        expr: Box::new(Expr::Value(value)),
+        data_type: DataType::Custom(ObjectName::from(vec![name]), Vec::new()),
+        array: false,
+        format: None,
+    }))
+}
+
 /// Whether `((SELECT …) UNION …)` begins here, which sqlparser takes for a value in brackets.
 fn is_set_operation(parser: &Parser) -> bool {
     let token = |at: usize| &parser.token_at(parser.index() + at).token;
@@ -330,6 +373,9 @@ impl Dialect for Postgres {
         if let Some(construct) =
             standard_json::construct(parser).or_else(|| standard_xml::construct(parser))
         {
+            return Some(construct);
+        }
+        if let Some(construct) = one_sided_trim(parser).or_else(|| literal_of_any_length(parser)) {
             return Some(construct);
         }
         let Token::Word(word) = &parser.peek_token_ref().token else { return None };
