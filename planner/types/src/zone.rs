@@ -217,7 +217,7 @@ impl Zone {
         match &self.0.kind {
             Kind::Named(tz) => {
                 let at = tz.offset_from_utc_datetime(&naive(micros));
-                at.abbreviation().unwrap_or_default().to_owned()
+                at.abbreviation().map_or_else(|| in_digits(seconds_of(&at)), str::to_owned)
             }
             _ => match self.name().strip_prefix('<').and_then(|rest| rest.split_once('>')) {
                 Some((name, _)) => name.to_owned(),
@@ -301,6 +301,15 @@ impl Zone {
 
 fn seconds_of(offset: &impl Offset) -> i64 {
     i64::from(offset.fix().local_minus_utc())
+}
+
+/// The abbreviation of an offset for which the tz database has no letters: `-03`, `+0545`.
+fn in_digits(seconds: i64) -> String {
+    let sign = if seconds < 0 { '-' } else { '+' };
+    match (seconds.abs() / 3600, seconds.abs() / 60 % 60) {
+        (hours, 0) => format!("{sign}{hours:02}"),
+        (hours, minutes) => format!("{sign}{hours:02}{minutes:02}"),
+    }
 }
 
 /// Seconds east of UTC at a local time in a zone.
