@@ -425,10 +425,11 @@ impl Locks {
 
     /// Releases these locks.
     pub fn release_keys(&self, keys: &[Bytes]) {
+        let released = BTreeSet::from_iter(keys);
         let mut state = self.owner.state.lock();
-        state.held.retain(|key, _| !keys.contains(key));
-        state.grants.retain(|key, _| !keys.contains(key));
-        state.order.retain(|key| !keys.contains(key));
+        state.held.retain(|key, _| !released.contains(key));
+        state.grants.retain(|key, _| !released.contains(key));
+        state.order.retain(|key| !released.contains(key));
         let nothing = state.is_empty();
         drop(state);
         if nothing {
