@@ -81,6 +81,10 @@ impl Admit for Admission {
         Arc::new(admission)
     }
 
+    fn needs_newer_catalog(&self) -> bool {
+        self.nested.as_ref().is_some_and(|nested| nested.needs_newer_catalog())
+    }
+
     fn as_read_only(&self) -> Arc<dyn Admit> {
         let mut admission = self.clone();
         admission.restrictions.read_only = true;

@@ -92,6 +92,9 @@ pub trait Host: Session {
     /// How many commands the session has run for the statement. They are not undone by a restart.
     fn commands_run(&self) -> u64;
 
+    /// Whether the next statement of a volatile routine must see a newer catalog (rule R7).
+    fn needs_newer_catalog(&self) -> bool;
+
     /// The host and the transaction that replace these, if a request has changed the session.
     fn refreshed(&self) -> Option<(Arc<dyn Host>, Arc<dyn KvTxn>)>;
 

@@ -60,7 +60,13 @@ impl Activation {
             self.at += 1;
             let done = match self.step_at_once(&instruction.op) {
                 Ok(true) => continue,
-                Ok(false) => self.step(&instruction.op).await,
+                Ok(false) => {
+                    if !self.nesting.is_read_only && self.host.needs_newer_catalog() {
+                        // Without a session to ask, the routine keeps its catalog.
+                        let _ = boxed(|| self.request(Request::CatchUp)).await;
+                    }
+                    self.step(&instruction.op).await
+                }
                 Err(error) => Err(error),
             };
             if let Err(error) = done {

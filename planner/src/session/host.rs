@@ -356,6 +356,10 @@ impl Host for SessionValues {
         self.hosting().0.link.as_ref().map_or(0, |link| link.commands_run())
     }
 
+    fn needs_newer_catalog(&self) -> bool {
+        self.admission.as_ref().is_some_and(|admission| admission.needs_newer_catalog())
+    }
+
     fn refreshed(&self) -> Option<(Arc<dyn Host>, Arc<dyn KvTxn>)> {
         let Routines { link, generation, overrides: Overrides { role, settings }, .. } =
             self.hosting().0;

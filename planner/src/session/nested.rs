@@ -30,6 +30,11 @@ pub trait Admit: Debug + Send + Sync {
         Box::pin(async { Ok(true) })
     }
 
+    /// Whether the next statement of a volatile routine must see a newer catalog.
+    fn needs_newer_catalog(&self) -> bool {
+        false
+    }
+
     /// An error without the row values that the role may not read.
     fn redact(&self, error: &SqlError) -> SqlError;
 

@@ -33,6 +33,22 @@ const MIGRATIONS: [&str; 3] = [
     "LOCK TABLE t; INSERT INTO archive TABLE t; TRUNCATE t",
 ];
 
+/// R7
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_routine_sees_the_schema_that_the_previous_holder_left() {
+    let database = Database::alone().await;
+    let (one, other) = sessions(&database).await;
+    let seed = "DO $$ BEGIN PERFORM pg_advisory_xact_lock(1); IF to_regclass('z') IS NULL THEN \
+        CREATE TABLE IF NOT EXISTS z (n int); INSERT INTO z VALUES (1); END IF; END $$";
+    for begin in ["BEGIN", "BEGIN ISOLATION LEVEL READ COMMITTED"] {
+        text(&other, &format!("BEGIN; {seed}")).await;
+        let second = format!("{begin}; {seed}; COMMIT");
+        tokio::join!(text(&one, &second), text(&other, "SELECT pg_sleep(0.5); COMMIT"));
+        assert_eq!(text(&one, "SELECT count(*) FROM z").await, "1", "{begin}");
+        text(&one, "DROP TABLE z").await;
+    }
+}
+
 /// D7 and R7: at the default level the snapshot moves. At a chosen one the block may fail instead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_migration_keeps_the_rows_that_came_after_its_snapshot() {

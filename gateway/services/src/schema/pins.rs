@@ -185,6 +185,12 @@ impl PinRight {
         &self.store
     }
 
+    /// The relations that the transaction uses.
+    pub fn uses(&self) -> Vec<TableLock> {
+        let table = self.store.pins.lock();
+        table.open.get(&self.id).map(|pin| pin.uses.iter().copied().collect()).unwrap_or_default()
+    }
+
     /// Whether the pin has not ended.
     pub fn is_open(&self) -> bool {
         self.store.pins.lock().open.contains_key(&self.id)

@@ -235,6 +235,21 @@ pub(crate) struct NestedUsage {
 }
 
 impl NestedUsage {
+    /// Whether the catalog has changed, and a new snapshot or a lock must show that (rule R7). The
+    /// statements that are running keep their catalog if one of their tables has changed.
+    pub fn needs_newer_catalog(&self) -> bool {
+        let Self { usage, view, txn, .. } = self;
+        if usage.is_newest(view)
+            || !(txn.takes_snapshot() || txn.heeded_grant() > Some(view.base.read_at))
+        {
+            return false;
+        }
+        let newest = usage.pin.store().current();
+        let is_same =
+            |(id, _): &TableLock| view.base.catalog.table_by_id(*id) == newest.table_by_id(*id);
+        usage.pin.is_open() && usage.pin.uses().iter().all(is_same)
+    }
+
     /// Returns `false` if the statement must be planned again. `outer` is given if it reads the
     /// snapshot of the statement around it.
     pub async fn enter(
