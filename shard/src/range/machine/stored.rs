@@ -38,6 +38,8 @@ pub(super) fn read_locks(
         let mut lock = Lock::decode(value).map_err(|e| e.to_string())?;
         // The parts of a range may not fit into memory, and the leader needs only their spans.
         lock.part.iter_mut().for_each(|part| part.writes = Bytes::new());
+        // Nor may the values of its prepared transactions.
+        lock.value = lock.value.as_ref().map(|_| Bytes::new());
         found.push((Bytes::copy_from_slice(key), lock));
         iter.next();
     }
