@@ -117,6 +117,29 @@ async fn roles_come_back_with_their_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_that_exists_keeps_its_owner() {
+    let (here, (_folder, url)) = (cluster(), place());
+    let make = "CREATE SCHEMA app; CREATE TYPE app.mood AS ENUM ('ok');
+        CREATE FUNCTION app.fits(a int) RETURNS bool IMMUTABLE RETURN a > 0";
+    here.ok(make).await;
+    here.ok("CREATE ROLE ann; ALTER SCHEMA app OWNER TO ann; ALTER TYPE app.mood OWNER TO ann;
+        ALTER FUNCTION app.fits OWNER TO ann;
+        CREATE TABLE app.t (a int CHECK (app.fits(a)), m app.mood)")
+        .await;
+    here.ok("CREATE DATABASE shop CONNECTION LIMIT 7").await;
+    here.ok(&format!("BACKUP INTO {url}")).await;
+    here.ok("DROP SCHEMA app CASCADE").await;
+    here.ok(make).await;
+    here.ok(&format!("RESTORE TABLE app.t FROM {url}")).await;
+    let owned = "SELECT 'ann'::regrole::oid IN (nspowner, typowner, proowner)
+        FROM pg_namespace, pg_type, pg_proc
+        WHERE nspname = 'app' AND typname = 'mood' AND proname = 'fits'";
+    assert_eq!(here.ok(owned).await, ["f"]);
+    here.ok(&format!("RESTORE DATABASE shop AS copy FROM {url}")).await;
+    assert_eq!(here.ok("SELECT datconnlimit FROM pg_database WHERE datname = 'copy'").await, ["7"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settings_of_databases_and_references_of_views_come_back() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok("CREATE DATABASE shop").await;

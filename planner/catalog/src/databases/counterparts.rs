@@ -204,14 +204,23 @@ impl Copier<'_> {
         }
     }
 
-    /// Copies the owner and the privileges of an object, unless the target has its own. A database
-    /// also gains each entry of its lists that it lacks, such as settings.
+    /// Whether the target has had an object before the copy.
+    fn is_of_target(&self, id: ObjectId) -> bool {
+        self.target.name_by_id(id).is_some() || self.target.schema_by_id(id).is_some()
+    }
+
+    /// Copies the owner and the privileges of an object, unless the target has that object. A
+    /// database also gains each entry of its lists that it lacks, such as settings.
     fn access(&mut self, def: &AccessDef) {
         let mut copy = def.clone();
         if !self.renumbering.apply(&mut copy) {
             return;
         }
         let access = self.target.access();
+        // An object without a row belongs to the first role.
+        if matches!(copy.on, On::Object(id) if self.is_of_target(id)) {
+            return;
+        }
         if !matches!(copy.on, On::Database(_)) {
             self.new.access.extend(access.of(copy.on).is_none().then_some(copy));
             return;
@@ -229,7 +238,8 @@ impl Copier<'_> {
             merged.owner = copy.owner;
             merged.grants = copy.grants;
         }
-        merged.comment = merged.comment.or(copy.comment.filter(|_| is_first));
+        merged.comment = merged.comment.or(copy.comment.filter(|_| is_first || is_new));
+        merged.sessions_max = merged.sessions_max.or(copy.sessions_max.filter(|_| is_new));
         merged.settings.extend(copy.settings);
         merged.defaults.extend(copy.defaults);
         merged.built_in.extend(copy.built_in);
