@@ -46,6 +46,16 @@ async fn types_conditions_and_sequences_come_back_with_their_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_row_expires_in_a_table_that_is_restored_beside_its_original() {
+    let (here, (_folder, url)) = (cluster(), place());
+    here.ok("CREATE TABLE t (until timestamptz) WITH (ttl_expiration_expression = 'until')").await;
+    here.ok(&format!("BACKUP INTO {url}")).await;
+    here.ok(&format!("RESTORE TABLE t AS u FROM {url}")).await;
+    let paused = "SELECT relname FROM pg_class WHERE 'ttl_pause=true' = ANY (reloptions)";
+    assert_eq!(here.ok(paused).await, ["u"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn views_and_what_is_computed_come_back() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok("CREATE TABLE t (id int PRIMARY KEY, name text,
