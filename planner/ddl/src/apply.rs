@@ -1,10 +1,11 @@
 //! DDL as a pure function: a statement and a snapshot give the writes that make the next one.
 
 use quorate_bind::SystemTables;
-use quorate_catalog::store::codec;
+use quorate_catalog::names::is_temporary;
+use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_proto::Timestamp;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 
 use crate::statement::DdlOp;
 use crate::subjects::Subjects;
@@ -95,6 +96,9 @@ impl DdlOp {
             extensions::change::forget_privileges(catalog, &mut change)?;
             extensions::members::check_cron_stays(catalog, &change)?;
         }
+        if matches!(self, Self::Table(_) | Self::View(_) | Self::Type(_)) {
+            check_rows_last(catalog, &change)?;
+        }
         follow_row_types(self.field_effect(), catalog, &mut change)?;
         leave_altered_alone(catalog, &change)?;
         if self.changes_meaning() {
@@ -102,6 +106,27 @@ impl DdlOp {
         }
         Ok(change)
     }
+}
+
+/// Refuses a permanent table or type that stores rows of a temporary table. A backup would lack
+/// that table, and could not be restored.
+fn check_rows_last(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<()> {
+    for write in &change.writes {
+        let (name, types) = match codec::definition_in(write)? {
+            Some(Definition::Table(def)) => {
+                (def.name.clone(), Vec::from_iter(def.columns.iter().map(|column| column.ty)))
+            }
+            Some(Definition::Type(def)) => (def.name.clone(), vec![def.ty()]),
+            _ => continue,
+        };
+        let ids = types.into_iter().flat_map(|ty| catalog.tables_in(ty));
+        let mut tables = ids.filter_map(|id| catalog.table_by_id(id));
+        if !is_temporary(name.schema()) && tables.any(|table| is_temporary(table.name.schema())) {
+            let what = format!("storing rows of a temporary table in \"{}\"", name.local());
+            return Err(SqlError::unsupported(what));
+        }
+    }
+    Ok(())
 }
 
 /// Makes a change that writes anything the next version of the catalog.

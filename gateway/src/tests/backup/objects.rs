@@ -273,6 +273,22 @@ async fn a_value_of_a_sequence_is_given_once_by_whichever_gateway() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_temporary_types_of_a_session_are_not_restored() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok(&format!(
+        "CREATE TABLE t (a int); CREATE TEMP TABLE passing (a int);
+        CREATE TYPE pg_temp.pair AS (p passing); CREATE TYPE pg_temp.mood AS ENUM ('ok');
+        BACKUP INTO {url}"
+    ))
+    .await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    let types = "SELECT count(*) FROM pg_type WHERE typname IN ('pair', 'mood')";
+    assert_eq!(to.ok(types).await, ["0"]);
+    let refused = to.refused("CREATE TEMP TABLE passing (a int); CREATE TABLE u (p passing)").await;
+    assert_eq!(refused.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn composite_types_and_hash_partitions_come_back() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok("CREATE TYPE mood AS ENUM ('sad'); CREATE TYPE pair AS (m mood, r int4range);

@@ -8,6 +8,7 @@ use super::copies::Definitions;
 use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::listed::{ListedDef, ListedKind};
+use crate::names::is_temporary;
 use crate::references::renumbering::Renumbering;
 use crate::roles::predefined::ROLES;
 use crate::roles::{AccessDef, FIRST, On, RoleDef};
@@ -248,17 +249,32 @@ impl Copier<'_> {
 }
 
 impl Definitions {
+    /// The types without the temporary ones, unless a column or a lasting type is made of them.
+    fn lasting_types(&self, tables: &[TableDef]) -> Vec<TypeDef> {
+        let is_lasting = |def: &TypeDef| !is_temporary(def.name.schema());
+        let is_needed = |def: &&TypeDef| {
+            let of_tables = tables.iter().flat_map(|of| of.columns.iter().chain(&of.computed));
+            let mut columns = of_tables.chain(self.views.iter().flat_map(|view| &view.columns));
+            is_lasting(def)
+                || columns.any(|column| def.is_of(column) || def.is_in(column.ty))
+                || self.types.iter().any(|other| is_lasting(other) && def.is_part_of(other))
+        };
+        let needed = self.types.iter().filter(is_needed).map(TypeDef::principal);
+        let needed = std::collections::BTreeSet::from_iter(needed);
+        self.types.iter().filter(|def| needed.contains(&def.principal())).cloned().collect()
+    }
+
     /// Refuses to copy values that are rows of a table without that table.
     fn check_row_types(
-        &self,
+        copied: &[TypeDef],
         tables: &[TableDef],
         renumbering: &Renumbering,
     ) -> Result<(), SqlError> {
         let columns = tables.iter().flat_map(|table| &table.columns).map(|column| column.ty);
         let is_copied = |id: &ObjectId| {
-            renumbering.objects.contains_key(id) || self.types.iter().any(|def| def.id == *id)
+            renumbering.objects.contains_key(id) || copied.iter().any(|def| def.id == *id)
         };
-        let mut types = columns.chain(self.types.iter().map(TypeDef::ty));
+        let mut types = columns.chain(copied.iter().map(TypeDef::ty));
         let Some(ty) = types.find(|ty| !named_rows(*ty).iter().all(is_copied)) else {
             return Ok(());
         };
@@ -322,14 +338,15 @@ impl Definitions {
         mut renumbering: Renumbering,
         tables: &mut [TableDef],
     ) -> Result<(Self, Renumbering), SqlError> {
-        self.check_row_types(tables, &renumbering)?;
+        let types = self.lasting_types(tables);
+        Self::check_row_types(&types, tables, &renumbering)?;
         // The first database has the same id everywhere.
         renumbering.objects.entry(ObjectId(0)).or_insert(ObjectId(0));
         let mut copier = Copier { target, ids: first.., renumbering, new: Self::default() };
         copier.schemas(&self.schemas);
         copier.roles(&self.roles);
         copier.collations(&self.collations)?;
-        copier.types(&self.types)?;
+        copier.types(&types)?;
         let mut sequences = self.sequences.clone();
         sequences.iter_mut().for_each(|sequence| copier.renumber(&mut sequence.definition.id));
         let mut views = self.views.clone();
