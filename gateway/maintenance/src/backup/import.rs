@@ -220,18 +220,17 @@ impl Restores {
     }
 }
 
-/// Leaves an earlier release's indexes over expressions to the upgrade. Under other settings or
-/// meanings than its writers', one may fail or give duplicates, which must not fail the restore.
+/// Leaves some indexes over expressions to the upgrade. A routine may read tables that are not
+/// loaded yet. It may also fail or give duplicates, like an expression of an earlier release under
+/// other settings or meanings, which must not fail the restore.
 fn postpone_expression_indexes(tables: &mut [TableDef]) {
-    use quorate_planner::catalog::meanings::{CURRENT, changed_word};
+    use quorate_planner::catalog::meanings::changed_word;
     use quorate_planner::catalog::routines::lookup::without_marks;
     for TableDef { indexes, computed, resolved, .. } in tables {
         let may_differ = computed.iter().filter(|part| {
             let sql = part.generated.as_deref().unwrap_or_default();
             let calls_routine = || without_marks(sql) != sql;
-            !*resolved
-                || changed_word(part.computed_in, sql).is_some()
-                || part.computed_in < CURRENT && calls_routine()
+            !*resolved || changed_word(part.computed_in, sql).is_some() || calls_routine()
         });
         let ids = Vec::from_iter(may_differ.map(|part| part.id));
         for index in indexes.iter_mut().filter(|index| index.has_entries()) {
@@ -239,6 +238,18 @@ fn postpone_expression_indexes(tables: &mut [TableDef]) {
             index.stale |= parts.any(|id| ids.contains(&id));
         }
     }
+}
+
+/// A table without its postponed indexes, and without the expressions that only those have.
+fn without_postponed(table: &TableDef) -> TableDef {
+    let mut table = table.clone();
+    let TableDef { indexes, computed, .. } = &mut table;
+    let postponed = Vec::from_iter(indexes.extract_if(1.., |index| index.stale));
+    computed.retain(|part| {
+        indexes.iter().any(|index| index.uses_part(part.id))
+            || !postponed.iter().any(|index| index.uses_part(part.id))
+    });
+    table
 }
 
 impl Import {
@@ -333,7 +344,8 @@ impl Import {
         let table = &load.table;
         let prefix = prefix_of(table);
         let (catalog, _) = self.catalog.beside(&table.name);
-        let backfill = self.restores.planner.backfill(table, &catalog)?;
+        let loaded = Arc::new(without_postponed(table));
+        let backfill = self.restores.planner.backfill(&loaded, &catalog)?;
         let keyed =
             rows.iter().map(|(key, value)| (restored_key(table, &prefix, key), value.clone()));
         let count = load.put(&Vec::from_iter(keyed), backfill).await?;

@@ -20,6 +20,11 @@ use quorate_proto::{Feature, OLDEST_FORMAT};
 use super::changer::SchemaChanger;
 use crate::config::{FORMAT_POLL_INTERVAL, UPGRADE_WAIT};
 
+/// How the codes of errors begin that come from an index's rows, expressions or routines.
+const OF_ROWS: &[&str] = &[
+    "0A", "21", "22", "23", "25006", "2F", "3F", "42501", "42703", "42704", "42883", "42P01", "P0",
+];
+
 /// The state of the upgrade on one gateway.
 #[derive(Debug, Default)]
 pub struct Upgrade {
@@ -188,9 +193,7 @@ impl SchemaChanger {
                 match self.change_as(op, Some(home), FIRST).await {
                     // The rows themselves are at fault: a duplicate, or an expression that fails.
                     Err(error)
-                        if ["0A", "22", "23", "42501"]
-                            .iter()
-                            .any(|class| error.sqlstate.code().starts_with(class)) =>
+                        if OF_ROWS.iter().any(|class| error.sqlstate.code().starts_with(class)) =>
                     {
                         failed.insert((table.id, index.id));
                         let name = index.name.sql();

@@ -219,6 +219,28 @@ async fn databases_are_apart_copied_and_in_backups() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_that_calls_a_routine_is_built_after_all_rows() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE TABLE t (a int UNIQUE); INSERT INTO t VALUES (1), (2);
+        CREATE TABLE rate (a int, b int); INSERT INTO rate VALUES (1, 10), (2, 20);
+        CREATE FUNCTION rated(int) RETURNS int LANGUAGE sql IMMUTABLE
+            AS 'SELECT b FROM public.rate WHERE a = $1';
+        CREATE FUNCTION failing(int) RETURNS int LANGUAGE plpgsql IMMUTABLE
+            AS 'BEGIN RETURN 1; END';
+        CREATE TABLE u (a int UNIQUE); INSERT INTO u VALUES (1);
+        CREATE UNIQUE INDEX ON t (rated(a)); CREATE INDEX broken ON u (failing(a));
+        CREATE OR REPLACE FUNCTION failing(int) RETURNS int LANGUAGE plpgsql IMMUTABLE
+            AS 'BEGIN RAISE ''no''; END'")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    assert_eq!(to.ok("SELECT a FROM t WHERE rated(a) = 10").await, ["1"]);
+    assert_eq!(to.ok("SELECT a FROM u WHERE a = 1").await, ["1"]);
+    let invalid = "SELECT indexrelid::regclass::text FROM pg_index WHERE NOT indisvalid";
+    assert_eq!(to.ok(invalid).await, ["broken"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_database_keeps_its_owner_and_privileges() {
     let from = cluster();
     let to = cluster();
