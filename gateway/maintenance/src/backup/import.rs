@@ -72,6 +72,18 @@ fn renumbered((table, id): (&TableBackup, ObjectId)) -> TableDef {
     TableDef { id: id.unmarked(), storage_id: id, ..table.definition.clone().untrained() }
 }
 
+/// Lets the upgrade bind a materialized view anew if it may read relations that are not restored
+/// with it. Otherwise it would not follow their columns.
+fn unbind_queries(saved: &[TableBackup], tables: &mut [TableDef], is_selection: bool) {
+    for (saved, table) in saved.iter().zip(tables) {
+        if let (Some(old), Some(new)) = (&saved.definition.materialized, &mut table.materialized)
+            && (is_selection || old.reads.len() != new.reads.len())
+        {
+            new.uses = None;
+        }
+    }
+}
+
 impl Restores {
     /// Creates the service of one gateway.
     pub fn new(
@@ -151,6 +163,7 @@ impl Restores {
         let (others, renumbering) =
             others.copied_into(&catalog, next, renumbering, &mut definitions)?;
         sharding::rejoin(&catalog, &mut definitions)?;
+        unbind_queries(&tables, &mut definitions, matches!(wanted, Restored::Tables(_)));
         let oids = Arc::new(renumbering.oids(tables.iter().map(|table| &table.definition)));
         warnings.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);

@@ -80,6 +80,21 @@ async fn views_and_what_is_computed_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_materialized_view_that_is_restored_alone_follows_its_columns() {
+    let (here, (_folder, url)) = (cluster(), place());
+    here.ok("CREATE TABLE t (a int, b int); INSERT INTO t VALUES (1, 2);
+        CREATE MATERIALIZED VIEW m AS SELECT a FROM t")
+        .await;
+    here.ok(&format!("BACKUP INTO {url}")).await;
+    here.ok("DROP MATERIALIZED VIEW m").await;
+    here.ok(&format!("RESTORE TABLE m FROM {url}")).await;
+    here.ok("ALTER TABLE t RENAME a TO c; ALTER TABLE t RENAME b TO a").await;
+    assert_eq!(here.ok("REFRESH MATERIALIZED VIEW m; TABLE m").await, ["1"]);
+    let used = here.refused("ALTER TABLE t DROP c").await;
+    assert_eq!(used.sqlstate, SqlState::DEPENDENT_OBJECTS_STILL_EXIST);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schemas_come_back_with_what_they_hold() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok("CREATE SCHEMA app; CREATE SCHEMA \"Empty one\"; COMMENT ON SCHEMA app IS 'ours';
