@@ -420,3 +420,25 @@ async fn copied_rows_name_the_copies_of_their_objects() {
     let refused = from.refused("CREATE DATABASE other TEMPLATE quorate").await;
     assert_eq!(refused.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
 }
+
+/// The ids that the target allocates overlap those of the backup in another way each time.
+#[tokio::test]
+async fn the_oid_of_a_dropped_table_does_not_become_that_of_a_copy() {
+    let (from, (_folder, url)) = (cluster(), place());
+    from.ok(
+        "CREATE TABLE gone (a int); CREATE TABLE a (a int); CREATE TABLE b (a int);
+        CREATE TABLE t (id regclass PRIMARY KEY);
+        INSERT INTO t VALUES ('gone'::regclass), ('a'::regclass), ('b'::regclass); DROP TABLE gone",
+    )
+    .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    for taken in 0..3 {
+        let to = cluster();
+        for _ in 0..taken {
+            to.gateway.cluster.allocate_ids(1).await.unwrap();
+        }
+        to.ok(&format!("RESTORE FROM {url}")).await;
+        let counts = "SELECT count(*), count(c.oid) FROM t LEFT JOIN pg_class c ON c.oid = id::oid";
+        assert_eq!(to.ok(counts).await, ["3|2"]);
+    }
+}
