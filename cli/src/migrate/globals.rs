@@ -19,7 +19,12 @@ const DEFAULTS: &str = "
         OR source NOT IN ('default', 'user', 'database user', 'client') AND name IN ('TimeZone',
             'DateStyle', 'IntervalStyle', 'search_path', 'default_text_search_config',
             'bytea_output', 'extra_float_digits', 'statement_timeout', 'lock_timeout',
-            'idle_in_transaction_session_timeout', 'idle_session_timeout')";
+            'idle_in_transaction_session_timeout', 'idle_session_timeout', 'array_nulls',
+            'standard_conforming_strings', 'transform_null_equals', 'xmlbinary', 'xmloption',
+            'timezone_abbreviations')
+        OR source NOT IN ('default', 'user', 'database user', 'client')
+            AND name IN ('lc_monetary', 'lc_numeric', 'lc_time')
+            AND reset_val !~ '^(C|POSIX|en_US)([.]|$)'";
 
 const STORED_SETTINGS: &str = "
     SELECT r.rolname, s.setdatabase <> 0, unnest(s.setconfig)

@@ -252,3 +252,14 @@ async fn a_block_stores_an_imported_snapshot_in_a_new_table() {
     .await;
     assert_eq!(text(&importer, "SELECT count(*)::text FROM u").await, "30000");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_the_settings_of_the_server_that_quorate_lacks() {
+    let _permit = permit::light().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let (moving, source) = Move::new(&postgres, "postgres://unused/", "").await;
+    run(&source, "ALTER SYSTEM SET transform_null_equals = on").await;
+    run(&source, "SELECT pg_reload_conf()").await;
+    let said = moving.run(&["check", "--offline"], 0);
+    assert_says(&said, &["differs SETTING transform_null_equals"]);
+}

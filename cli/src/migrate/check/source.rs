@@ -69,6 +69,19 @@ const OF_ANY_MOVE: &[Rule] = &[
     },
     Rule {
         effect: Effect::Blocks,
+        objects: Setting(
+            "lc_monetary",
+            "reset_val !~ '^(C|POSIX|en_US)([.]|$)' AND EXISTS (
+                SELECT FROM pg_attribute JOIN pg_type AS t ON t.oid = atttypid
+                LEFT JOIN pg_type AS e ON e.oid = t.typelem
+                WHERE 'money'::regtype IN (t.oid, t.typbasetype, e.oid, e.typbasetype))",
+        ),
+        problem: "Quorate reads money as dollars and cents, so an amount changes its text, and its \
+            value unless the currency has two decimals",
+        remedy: "Change such columns to numeric, or pass --skip 'SETTING lc_monetary'.",
+    },
+    Rule {
+        effect: Effect::Blocks,
         objects: Query(LARGE_OBJECTS),
         problem: "large objects are not moved",
         remedy: "Move them with pg_dump --data-only --large-objects, and pass --skip 'LARGE \
