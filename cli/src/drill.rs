@@ -23,6 +23,14 @@ const SETTINGS: &str = "SET statement_timeout = 0; SET idle_in_transaction_sessi
     SET DateStyle = 'ISO, MDY'; SET IntervalStyle = 'postgres'; SET extra_float_digits = 1;
     SET bytea_output = 'hex'; SET search_path = public";
 
+/// The temporary cluster lets no row expire and runs no job, which could also write backups. No
+/// database has a name of this length, and a restore keeps the settings of its target.
+const AT_REST: [&str; 2] = [
+    "ALTER SYSTEM SET quorate.expire_rows = off",
+    "ALTER SYSTEM SET cron.database_name =
+        'none, because the temporary cluster of a drill must not run any job at all'",
+];
+
 /// Everything that stores rows: tables and filled materialized views, except temporary ones.
 const TABLES: &str = "SELECT nspname, relname FROM pg_catalog.pg_class c
     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -185,6 +193,9 @@ async fn restore_and_compare(
 ) -> Result<bool, DrillError> {
     let scratch = Server::unencrypted(&cluster.url()).map_err(DrillError::Url)?;
     let client = session(&scratch).await?;
+    for statement in AT_REST {
+        ask(&client, statement).await?;
+    }
     let mut restore = format!("RESTORE FROM {}", quoted(&args.url, '\''));
     if let Some(timestamp) = &args.as_of {
         restore.push_str(&format!(" AS OF SYSTEM TIME {}", quoted(timestamp, '\'')));
