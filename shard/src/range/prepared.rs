@@ -49,7 +49,7 @@ impl Replica {
         self.replicate(epoch, &[&anchor], Command::Promise(request), deadline).await
     }
 
-    /// No disk refuses this: the locks have been admitted with their effect (rule S10).
+    /// No disk refuses the verdict. The resolves of its locks wait for room (rule S10).
     pub(super) async fn finish(
         self: &Arc<Self>,
         epoch: Option<pb::Epoch>,

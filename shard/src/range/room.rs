@@ -157,6 +157,17 @@ impl Replica {
         Ok(charged)
     }
 
+    /// Admits the resolve that commits these keys. A prepared transaction may have waited for days,
+    /// so the room that its locks had is gone, and they ask again.
+    pub(super) fn admit_resolve(&self, keys: &[Bytes]) -> Result<Vec<Charged<'_>>, pb::RangeError> {
+        let ending =
+            |key: &Bytes| pb::Write { key: key.clone(), delete: true, ..Default::default() };
+        let prepared = self.core.lock().leader.as_ref().map_or_else(Vec::new, |leader| {
+            keys.iter().filter(|key| leader.has_prepared_lock_at(key)).map(ending).collect()
+        });
+        self.admit_to_disks(&prepared, false)
+    }
+
     /// The size of the rows that these writes end.
     fn replaced_bytes(&self, writes: &[pb::Write]) -> Result<u64, pb::RangeError> {
         let rows = self.node.engine.snapshot();

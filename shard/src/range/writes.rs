@@ -353,6 +353,8 @@ impl Replica {
             let behind = core.leader.as_ref().map(|leader| leader.locks_behind(key, id));
             keys.extend(behind.into_iter().flatten());
         }
+        let commits = verdict.is_some_and(|verdict| verdict.committed_ts != 0);
+        let _charged = if commits { self.admit_resolve(&keys)? } else { Vec::new() };
         // Each part gets a command of its own, or one entry would occupy the range for long.
         let (parts, others): (Vec<_>, Vec<_>) = match &self.core.lock().leader {
             Some(leader) if keys.len() > 1 && leader.has_parts() => {

@@ -249,6 +249,14 @@ impl LockTable {
         })
     }
 
+    /// Whether a transaction that a client has prepared has a lock at a key.
+    pub fn is_pushable_at(&self, key: &[u8]) -> bool {
+        self.entries
+            .get(key)
+            .and_then(|entry| entry.held.as_ref())
+            .is_some_and(|held| held.is_pushable)
+    }
+
     /// The nearest pushable locks of a transaction behind one at a key, as many as fit into a
     /// request with that one.
     pub fn pushable_behind(&self, key: &Bytes, id: TxnId) -> Vec<Bytes> {

@@ -52,6 +52,11 @@ impl LeaderState {
         self.prepared_upto = events.fold(self.prepared_upto, Timestamp::max);
     }
 
+    /// Whether a transaction that a client has prepared has a lock at a key.
+    pub fn has_prepared_lock_at(&self, key: &[u8]) -> bool {
+        self.table.is_pushable_at(key)
+    }
+
     /// The further locks that are resolved with one that a request has met. A recovery knows only
     /// that key, and a reader would otherwise need a round of consensus for each of the others.
     pub fn locks_behind(&self, key: &Bytes, id: TxnId) -> Vec<Bytes> {

@@ -13,6 +13,10 @@ const RESERVE: u64 = 100 * MIB;
 
 /// A range with the rows a to d, of 1 MiB each, on a disk with so many free bytes.
 async fn bench_with(free: u64) -> Bench {
+    bench_on_disk(free).await.0
+}
+
+async fn bench_on_disk(free: u64) -> (Bench, Arc<SetSpace>, Arc<DiskGuard>) {
     let space = Arc::new(SetSpace::default());
     let guard = Arc::new(DiskGuard::new(space.clone(), Reserve::Bytes(RESERVE)).expect("no disk"));
     let mut bench = Bench::new(Some(guard.clone())).await;
@@ -24,7 +28,7 @@ async fn bench_with(free: u64) -> Bench {
     bench.ranges.engine.flush().expect("it is flushed");
     space.set(free);
     guard.poll().expect("no disk");
-    bench
+    (bench, space, guard)
 }
 
 fn deletes(bench: &Bench, names: &[&str]) -> Vec<pb::Write> {
@@ -82,6 +86,30 @@ async fn a_part_stays_charged_until_it_is_resolved() {
     };
     bench.carry_out(Ask::Resolve(abort)).await;
     assert!(is_admitted(&mut bench, 13, third).await);
+}
+
+#[tokio::test]
+async fn prepared_locks_are_committed_only_with_room() {
+    let (mut bench, space, guard) = bench_on_disk(10_000 * MIB).await;
+    let prepare = pb::PrepareRequest {
+        txn: Some(meta(11, "a", bench.now())),
+        writes: deletes(&bench, &["a", "b", "c", "d"]),
+        is_pushable: true,
+        ..Default::default()
+    };
+    assert!(matches!(bench.carry_out(Ask::Prepare(prepare)).await, Answer::Prepare(_)));
+    let commit = Ask::Resolve(pb::ResolveRequest {
+        txn_id: TxnId(11).to_bytes(),
+        keys: vec![key("a")],
+        verdict: Some(Verdict::Committed(bench.now()).to_pb()),
+        ingests: false,
+    });
+    for (free, is_refused) in [(43 * MIB, true), (90 * MIB, false)] {
+        space.set(free);
+        guard.poll().expect("no disk");
+        let answer = bench.carry_out(commit.clone()).await;
+        assert_eq!(matches!(answer, Answer::Error(_)), is_refused, "{answer:?}");
+    }
 }
 
 #[test]
