@@ -90,13 +90,19 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
 /// Another transaction may have used the lock meanwhile, without a change of the row (rule W7).
 #[tokio::test]
 async fn a_write_of_a_row_does_not_hide_the_loss_of_its_lock() {
+    for for_write in [false, true] {
+        commit_without_the_lock(RowLock { for_write, ..nowait() }).await;
+    }
+}
+
+async fn commit_without_the_lock(how: RowLock) {
     let (_, kv) = cluster();
     write(&kv, &["a"], "0").await.unwrap();
     let txn = Txn::begin(kv.clone(), true);
     txn.follow_grants(&std::sync::Arc::default());
     let txn = txn.statement(StatementInfo::default());
     let key = Bytes::from("a");
-    txn.lock(vec![key.clone()], nowait()).await.unwrap();
+    txn.lock(vec![key.clone()], how).await.unwrap();
     txn.write(WriteOp::put("a", "1")).unwrap();
     let intent = txn.intent().unwrap();
     let unlock = pb::UnlockRequest {

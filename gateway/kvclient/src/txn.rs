@@ -582,10 +582,17 @@ impl Txn {
         if state.has_ingested {
             checks.retain(|check| !self.checks_only_created(check));
         }
+        let mut writes = state.buffer.to_writes();
+        if state.grants.is_some() && self.locks.owner().is_some() {
+            // The session may have checked other rows under the lock of a write (rule W7).
+            for write in writes.iter_mut().filter(|write| !write.must_be_absent) {
+                write.is_held = self.locks.holds(&write.key);
+            }
+        }
         Intent {
             id: self.id,
             anchor,
-            writes: state.buffer.to_writes(),
+            writes,
             spilled: state.buffer.spilled_writes(),
             bytes: state.bytes(),
             checks,

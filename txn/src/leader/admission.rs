@@ -251,6 +251,7 @@ impl LeaderState {
             if write.is_held
                 && !self.rows.holds_since(&write.key, owner, u64::MAX)
                 && self.table.held(&write.key).is_none()
+                && !Bug::HeldLocksUnchecked.is_injected()
             {
                 return Some(busy(&write.key, Vec::new()));
             }
