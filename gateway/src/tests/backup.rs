@@ -509,6 +509,27 @@ async fn what_cannot_be_done_is_refused_before_anything_is_written() {
 }
 
 #[tokio::test]
+async fn the_deepest_definitions_are_restored() {
+    let (from, (_folder, url)) = (cluster(), place());
+    from.run("CREATE TYPE t0 AS (a int)").await.expect("a type");
+    for level in 0..100 {
+        let objects = format!(
+            "CREATE TABLE x{level} (v t{level}); CREATE TABLE y{level} (v t{level}[]);
+             CREATE TYPE t{} AS (a t{level})",
+            level + 1
+        );
+        for statement in objects.split(';') {
+            // What is too deep for the catalog is refused.
+            _ = from.run(statement).await;
+        }
+    }
+    from.run(&format!("BACKUP INTO {url}")).await.expect("a backup");
+    let to = cluster();
+    to.run(&format!("RESTORE FROM {url}")).await.expect("a restore");
+    to.run("SELECT v FROM y23").await.expect("the table is back");
+}
+
+#[tokio::test]
 async fn an_empty_database_is_backed_up_too() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     let done = from.ok(&format!("BACKUP INTO {url}")).await;

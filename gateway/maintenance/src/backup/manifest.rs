@@ -1,6 +1,8 @@
 //! The manifest of a backup: a line of JSON and a line with its checksum. It is the last file
 //! written and the first one read.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use quorate_planner::catalog::TableDef;
 use quorate_planner::catalog::databases::copies::Definitions;
@@ -8,6 +10,8 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::rows::statistics::TableStatistics;
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::files::{FileInfo, checksum, damaged};
 use super::store::Store;
@@ -145,6 +149,25 @@ struct Version {
     format: u32,
 }
 
+/// The most levels of a manifest around a definition.
+const OUTER_LEVELS_MAX: usize = 16;
+
+/// Parses JSON with so many levels more than `serde_json` reads at once, which a definition alone
+/// may use up.
+fn tree_of(json: &str, levels: usize) -> serde_json::Result<Value> {
+    let inner = |raw: &RawValue| tree_of(raw.get(), levels - 1);
+    match serde_json::from_str(json) {
+        Err(_) if levels > 0 && json.starts_with('[') => {
+            serde_json::from_str::<Vec<&RawValue>>(json)?.into_iter().map(inner).collect()
+        }
+        Err(_) if levels > 0 && json.starts_with('{') => {
+            let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)?.into_iter();
+            fields.map(|(name, raw)| Ok((name, inner(raw)?))).collect()
+        }
+        whole => whole,
+    }
+}
+
 impl Manifest {
     /// Summarizes the backup.
     pub fn summary(&self) -> Summary {
@@ -165,7 +188,10 @@ impl Manifest {
     /// # Errors
     /// The manifest cannot be written.
     pub async fn write(&self, store: &dyn Store, folder: &str) -> Result<(), SqlError> {
-        store.put(folder, FILE, self.encode()?).await
+        let bytes = self.encode()?;
+        // A backup that could not be restored fails now.
+        Self::decode(&bytes, &format!("{folder}/{FILE}"))?;
+        store.put(folder, FILE, bytes).await
     }
 
     /// Writes the partial manifest of a running backup.
@@ -246,7 +272,9 @@ impl Manifest {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_detail(format!("This release reads up to format {HISTORY_FORMAT}.")));
         }
+        let in_pieces = |_| tree_of(json, OUTER_LEVELS_MAX).and_then(serde_json::from_value);
         serde_json::from_str(json)
+            .or_else(in_pieces)
             .map_err(|error| damaged(name).with_detail(format!("It does not parse: {error}.")))
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_txn::keys::{self, SystemClass};
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -249,6 +249,26 @@ pub fn rights_in(key: &[u8]) -> Option<ObjectId> {
     id.try_into().ok().map(|id| ObjectId(u64::from_be_bytes(id)))
 }
 
+/// The levels of JSON that `serde_json` reads.
+const LEVELS_MAX: usize = 127;
+
+/// The deepest nesting in a JSON text.
+fn levels_of(json: &[u8]) -> usize {
+    let (mut level, mut deepest, mut is_quoted) = (0, 0, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match (byte, is_quoted) {
+            (b'"', _) => is_quoted = !is_quoted,
+            (b'\\', true) => _ = bytes.next(),
+            (b'{' | b'[', false) => level += 1,
+            (b'}' | b']', false) => level -= 1,
+            _ => {}
+        }
+        deepest = usize::max(deepest, level);
+    }
+    deepest
+}
+
 fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
     let mut value = vec![FORMAT];
     serde_json::to_writer(&mut value, def).map_err(|error| match error.to_string() {
@@ -257,6 +277,9 @@ fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
         }
         why => SqlError::internal(format!("a definition: {why}")),
     })?;
+    if levels_of(&value) > LEVELS_MAX {
+        return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "types are nested too deeply"));
+    }
     Ok(value)
 }
 
