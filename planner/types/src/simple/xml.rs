@@ -138,6 +138,24 @@ fn has_doctype(mut rest: &str) -> bool {
     }
 }
 
+/// Whether a document has an entity that stands for markup. The library does not parse that again.
+fn declares_markup(text: &str) -> bool {
+    let has_markup = |declaration: &str| {
+        let Some(at) = declaration.find(['"', '\'']) else { return false };
+        let value = declaration[at + 1..].split(&declaration[at..=at]).next().unwrap_or_default();
+        let is_delimiter = |reference: &str| {
+            let number = reference.split(';').next().unwrap_or_default();
+            let code = match number.strip_prefix('x') {
+                Some(hexadecimal) => u8::from_str_radix(hexadecimal, 16),
+                None => number.parse(),
+            };
+            matches!(code, Ok(b'<' | b'&'))
+        };
+        value.contains('<') || value.split("&#").skip(1).any(is_delimiter)
+    };
+    has_doctype(Declaration::of(text).1) && text.split("<!ENTITY").skip(1).any(has_markup)
+}
+
 /// Checks that a text is a document, or else content: what an element may contain.
 ///
 /// # Errors
@@ -304,6 +322,9 @@ pub fn select(path: &str, text: &str, namespaces: &[[&str; 2]]) -> SqlResult<Vec
     if path.is_empty() {
         return Err(SqlError::new(SqlState::DATA_EXCEPTION, "empty XPath expression"));
     }
+    if declares_markup(text) {
+        return Err(SqlError::unsupported("XPath on a document whose entities contain markup"));
+    }
     watchdog::reserve(TREE_FACTOR * text.len());
     watchdog::progress(text.len());
     stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, move || {
@@ -321,6 +342,18 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn an_entity_gives_its_text_or_is_refused() {
+        let with = |value| {
+            let text = format!("<!DOCTYPE a [<!ENTITY e '{value}'>]><a>&e;</a>");
+            select("string(/a)", &text, &[]).map_err(|error| error.sqlstate)
+        };
+        assert_eq!(with("x&#169;"), Ok(vec!["x©".into()]));
+        for markup in ["<b>x</b>", "&#38;#60;", "&#x3c;b/>"] {
+            assert_eq!(with(markup), Err(SqlState::FEATURE_NOT_SUPPORTED), "{markup}");
+        }
+    }
 
     #[test]
     fn an_external_entity_is_not_loaded() {
