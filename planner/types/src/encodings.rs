@@ -175,7 +175,19 @@ impl TextEncoding {
             let lacked = chars.find(|c| self.decoding().encode(c.encode_utf8(&mut [0; 4])).2);
             return Err(self.lacks(lacked.unwrap_or_default()));
         }
-        Ok(bytes)
+        text.chars().find(|c| self.leaves_euc(*c)).map_or(Ok(bytes), |c| Err(self.lacks(c)))
+    }
+
+    /// Whether the library writes a character with bytes that EUC keeps for others. It has the
+    /// larger code pages of Windows, and turns a yen sign into a backslash.
+    fn leaves_euc(&self, c: char) -> bool {
+        if c.is_ascii() || !self.name.starts_with("EUC") {
+            return false;
+        }
+        let mut buffer = [0; 4];
+        let bytes = self.decoding().encode(c.encode_utf8(&mut buffer)).0;
+        let is_shift = |byte: u8| byte == 0x8E && self.name == "EUC_JP";
+        bytes.iter().any(|byte| *byte < 0xA1 && !is_shift(*byte))
     }
 
     fn lacks(&self, c: char) -> SqlError {
@@ -222,6 +234,12 @@ mod tests {
         let wanted = "character with byte sequence 0xe2 0x82 0xac in encoding \"UTF8\" has no \
                       equivalent in encoding \"LATIN1\"";
         assert_eq!(error.message, wanted);
+        for (name, has, lacks) in
+            [("EUC_JP", "東ｱ", "¥"), ("EUC_KR", "가", "갂"), ("EUC_CN", "东", "東")]
+        {
+            let encoding = TextEncoding::named(name).unwrap();
+            assert!(encoding.encode(has).is_ok() && encoding.encode(lacks).is_err(), "{name}");
+        }
         assert!(TextEncoding::named("SJIS").unwrap().decode(&[0xff, 0xff]).is_err());
     }
 }
