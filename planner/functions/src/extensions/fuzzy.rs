@@ -2,7 +2,6 @@
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use rapidfuzz::distance::levenshtein::{self, Args, WeightTable};
-use rphonetic::DoubleMetaphone;
 
 use crate::registry::Registry;
 use crate::typed::functions;
@@ -10,7 +9,7 @@ use crate::typed::functions;
 /// The characters that `levenshtein` compares at most.
 const CHARACTERS_MAX: usize = 255;
 
-/// The length of a code of `soundex` or `dmetaphone`.
+/// The length of a code of `soundex`.
 const CODE_LENGTH: usize = 4;
 
 pub(super) fn define(all: &mut Registry) {
@@ -32,14 +31,13 @@ pub(super) fn define(all: &mut Registry) {
             (0..CODE_LENGTH).filter(|at| a.as_bytes().get(*at) == b.as_bytes().get(*at)).count()
         };
         "metaphone(text, int4) text" => |_word: String, _length: i32| metaphone();
-        "dmetaphone(text) text" => |word: String| sounds(&word).primary();
-        "dmetaphone_alt(text) text" => |word: String| sounds(&word).alternate();
+        "dmetaphone|dmetaphone_alt(text) text" => |_word: String| metaphone();
     }
 }
 
 /// PostgreSQL's codes follow rules of its own, and other codes would not match stored ones.
 fn metaphone() -> SqlResult<String> {
-    Err(SqlError::unsupported("the function metaphone").with_hint("Use dmetaphone or soundex."))
+    Err(SqlError::unsupported("computing a metaphone").with_hint("Use soundex or levenshtein."))
 }
 
 fn invalid(message: &str) -> SqlError {
@@ -88,15 +86,4 @@ fn soundex(word: &str) -> String {
         .take(CODE_LENGTH)
         .map(char::from)
         .collect()
-}
-
-/// PostgreSQL looks at bytes, so a letter outside ASCII has no sound.
-fn sounds(word: &str) -> rphonetic::DoubleMetaphoneResult {
-    let plain = word.bytes().map(|byte| if byte.is_ascii() { char::from(byte) } else { '?' });
-    let mut plain = String::from_iter(plain);
-    // The library would trim the word, and take its next letter for the first.
-    if plain.starts_with(char::is_whitespace) {
-        plain.replace_range(..1, "?");
-    }
-    DoubleMetaphone::new(Some(CODE_LENGTH)).double_metaphone(&plain)
 }
