@@ -151,14 +151,14 @@ impl<'a> Binder<'a> {
                 Some(result) => return result,
                 None => {}
             }
-            binder.require_operator(def);
+            binder.require_schema_of(def);
             binder.used_operator = Some(def.id);
             binder.call_behind(&operator.function, &operator.operands, operands)
         })
     }
 
     /// Naming an operator needs `USAGE` on its schema.
-    fn require_operator(&mut self, def: &ListedDef) {
+    fn require_schema_of(&mut self, def: &ListedDef) {
         self.require_name(def.id.oid());
         let schema = self.context.catalog.schema_object(def.name.schema());
         if !self.reader.is_stored
