@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
+use quorate_planner::memory::{Charge, Ledger};
 use quorate_planner::parse::{Direction, Fetch};
 use quorate_planner::plan::OutColumn;
 use quorate_planner::rows::RowBuffer;
@@ -23,6 +24,9 @@ const KEPT_BYTES_MAX: usize = 256 << 20;
 
 /// Bytes of rows after which a cursor that was not declared with `SCROLL` only moves forward.
 const FEW_BYTES: usize = 1 << 20;
+
+/// The memory that a cursor is charged for besides its parameters.
+const CURSOR_BYTES: usize = 8 << 10;
 
 /// A declared cursor.
 struct Cursor {
@@ -45,6 +49,7 @@ struct Cursor {
     savepoints: u64,
     /// The row of `pg_cursors`.
     shown: CursorRow,
+    _charge: Charge,
 }
 
 /// The cursors of a session. Only one task uses them at a time, so the lock is never contended.
@@ -68,7 +73,9 @@ impl Cursors {
         (rows, keeps_rows): (RowSource, bool),
         keyed_by: Option<ObjectId>,
         savepoints: u64,
-    ) {
+    ) -> Result<(), SqlError> {
+        let mut charge = Ledger::shared().cursor_memory();
+        charge.set(CURSOR_BYTES + rows.parameter_bytes())?;
         let cursor = Cursor {
             columns: rows.columns.clone(),
             rows,
@@ -81,8 +88,10 @@ impl Cursors {
             is_held: false,
             savepoints,
             shown,
+            _charge: charge,
         };
         self.0.get_mut().insert(cursor.shown.name.clone(), cursor);
+        Ok(())
     }
 
     /// Runs `FETCH` or `MOVE`. Returns the command tag, and the rows of a `FETCH`.

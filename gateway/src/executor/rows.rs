@@ -36,6 +36,11 @@ impl RowSource {
         Self { columns, report: None, has_restart: false, rows, rest: None, is_ahead: false }
     }
 
+    /// The size of the parameters that the query keeps.
+    pub(super) fn parameter_bytes(&self) -> usize {
+        self.rest.as_ref().unwrap_or(&self.rows).parameter_bytes()
+    }
+
     /// Computes rows in advance, up to a memory limit; the rest is computed on demand.
     pub async fn taken(columns: Arc<[OutColumn]>, rows: Rows) -> Result<Self, SqlError> {
         let mut source = Self::new(columns, rows);

@@ -116,6 +116,11 @@ impl Ledger {
         Charge { ledger: self, budget: Budget::Working, bytes: 0 }
     }
 
+    /// Opens a charge for one of a session's cursors. They may be many, so none of it is free.
+    pub fn cursor_memory(&'static self) -> Charge {
+        Charge { ledger: self, budget: Budget::Cursor, bytes: 0 }
+    }
+
     /// Opens a charge of working memory for one of many nested calls. Little of it is free.
     pub fn nested_memory(&'static self) -> Charge {
         Charge { ledger: self, budget: Budget::Nested, bytes: 0 }
@@ -223,6 +228,8 @@ impl Account {
 #[derive(Debug, Clone, Copy)]
 enum Budget {
     Transactions,
+    /// The same budget, byte by byte.
+    Cursor,
     Working,
     /// The same budget in smaller steps.
     Nested,
@@ -231,7 +238,7 @@ enum Budget {
 impl Budget {
     fn exhausted(self, limit: usize) -> SqlError {
         let (what, hint) = match self {
-            Self::Transactions => {
+            Self::Transactions | Self::Cursor => {
                 ("the node's open transactions hold", "Try again when others have ended")
             }
             Self::Working | Self::Nested => (
@@ -257,6 +264,7 @@ impl Charge {
     fn total_and_step(&self) -> (&'static AtomicUsize, usize) {
         match self.budget {
             Budget::Transactions => (&self.ledger.transactions, CHARGE_STEP),
+            Budget::Cursor => (&self.ledger.transactions, 1),
             Budget::Working => (&self.ledger.working, WORKING_STEP),
             Budget::Nested => (&self.ledger.working, CHARGE_STEP),
         }

@@ -65,7 +65,7 @@ impl Executor {
             scrolls: declare.scrolls == Some(true),
             declared_us: self.gateway.kv().clock().physical().to_micros(),
         };
-        self.cursors.insert(shown, (rows, keeps_rows), plan.keyed_by, self.txn.savepoints_set());
+        self.cursors.insert(shown, (rows, keeps_rows), plan.keyed_by, self.txn.savepoints_set())?;
         Ok(tag("DECLARE CURSOR"))
     }
 }

@@ -200,7 +200,7 @@ impl Executor {
                     (RowSource::new(columns, rows), scrolls != Some(false)),
                     None,
                     self.txn.savepoints_set(),
-                );
+                )?;
             }
             Request::EndTransaction { commits } if !serving.savepoints.is_empty() => {
                 return Err(cannot_end(&format!(

@@ -368,6 +368,12 @@ impl From<RowBuffer> for Rows {
 }
 
 impl Rows {
+    /// The size of the parameters that the query keeps while it runs.
+    pub fn parameter_bytes(&self) -> usize {
+        let Source::Running(Loan { instance: Some(instance), .. }, _) = &self.0 else { return 0 };
+        instance.frame.params.iter().map(|slot| instance.frame[*slot].length()).sum()
+    }
+
     /// Moves to the next row.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Next {
         let next = match &mut self.0 {
