@@ -31,6 +31,8 @@ pub(crate) struct Temporary {
     pub(super) making: bool,
     /// Shows other gateways that the schema is in use.
     pub(super) in_use: Option<BuildGuard>,
+    /// The schema is committed, and the session has not dropped it.
+    pub(super) is_stored: bool,
     /// The `ON COMMIT` action of each table.
     pub(super) on_commit: Vec<(QualifiedName, OnCommit)>,
 }
@@ -46,6 +48,7 @@ impl Temporary {
             schema,
             making: false,
             in_use: None,
+            is_stored: false,
             on_commit: vec![],
         }
     }

@@ -417,6 +417,7 @@ impl Session {
             self.portals.drop_portals();
             self.executor.row_numbers.end_transaction();
         }
+        self.executor.note_temporary();
         self.put_reports(out)?;
         self.executor.client.set_idle(self.executor.txn.status());
         if !self.executor.txn.in_block() {

@@ -6,6 +6,21 @@ use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::shared::Database;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_ends_with_its_temporary_schema() {
+    let database = Database::alone().await;
+    let url = database.url(0);
+    let owner = bank::connect(&url).await.expect("it answers");
+    let other = bank::connect(&url).await.expect("it answers");
+    owner.batch_execute("CREATE TABLE hidden (id int)").await.expect("created");
+    owner.batch_execute("CREATE TEMP TABLE hidden (id int)").await.expect("created");
+    let name = "SELECT nspname::text FROM pg_namespace WHERE oid = pg_my_temp_schema()";
+    let name: String = owner.query_one(name, &[]).await.expect("it is there").get(0);
+    other.batch_execute(&format!("DROP SCHEMA {name} CASCADE")).await.expect("dropped");
+    owner.batch_execute("DROP TABLE hidden").await.expect_err("the session ends");
+    other.batch_execute("TABLE hidden").await.expect("the permanent table stays");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_are_seen_cancelled_and_ended() {
     let database = Database::alone().await;
     let url = database.url(0);

@@ -141,6 +141,10 @@ impl Executor {
         if let DdlOp::Database(database) = op {
             Box::pin(self.limit_new_database(database)).await?;
         }
+        // The statement itself may have dropped the schema.
+        if self.temporary.is_stored && self.txn.catalog().schema(&self.temporary.schema).is_none() {
+            self.temporary.is_stored = false;
+        }
         if is_new {
             self.temporary.made(op, &self.txn.catalog());
         }

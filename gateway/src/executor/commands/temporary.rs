@@ -4,7 +4,7 @@ use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort};
 use quorate_planner::ddl::tables::TableOp;
 use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::ddl::{BoundDdl, DdlOp};
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::parse;
 use quorate_planner::session::nested::NoticeSink as _;
@@ -21,10 +21,43 @@ impl Executor {
         Box::pin(self.change_schema(bound)).await
     }
 
+    fn has_temporary_schema(&self) -> bool {
+        let catalog = self.gateway.catalog().current().of(&self.client.home);
+        catalog.schema(&self.temporary.schema).is_some()
+    }
+
+    /// Notes between two transactions that the temporary schema is committed.
+    pub(crate) fn note_temporary(&mut self) {
+        if self.temporary.in_use.is_some() && self.txn.is_idle() && self.has_temporary_schema() {
+            self.temporary.is_stored = true;
+        }
+    }
+
+    /// Whether somebody else has dropped the temporary schema, as happens to that of a silent node.
+    pub(crate) fn has_lost_temporary(&self) -> bool {
+        self.temporary.is_stored && !self.has_temporary_schema()
+    }
+
+    /// Ends a session that has lost its temporary objects. Their names would otherwise stand for
+    /// the permanent objects that they have hidden.
+    pub(crate) async fn check_temporary(&mut self) -> Result<(), SqlError> {
+        // An open transaction never moves to a catalog from after a gap in the lease.
+        if self.txn.is_idle() && !self.gateway.catalog().is_fresh() {
+            self.gateway.catalog().refresh().await?;
+        }
+        if !self.has_lost_temporary() {
+            return Ok(());
+        }
+        let message = "terminating connection because its temporary objects were dropped";
+        Err(SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
+            .with_detail("Other nodes drop the temporary objects of a node that does not answer."))
+    }
+
     /// `DISCARD TEMP`
     pub(crate) async fn discard_temporary(&mut self) -> Result<Outcome, SqlError> {
         if self.temporary.in_use.is_some() {
             self.temporary.on_commit.clear();
+            self.temporary.is_stored = false;
             let before = self.notices.count();
             self.change_temporary(drop_schema(&self.temporary.schema)).await?;
             self.notices.truncate(before);

@@ -46,6 +46,9 @@ impl Executor {
         let now_us = self.gateway.kv().clock().physical().to_micros();
         self.client.activity.set_active(&statement.text, now_us);
         self.txn.check_database()?;
+        if self.temporary.is_stored {
+            Box::pin(self.check_temporary()).await?;
+        }
         self.txn.refuse_when_failed(statement)?;
         if self.nesting.depth == 0 {
             self.statement_time_us = now_us;
