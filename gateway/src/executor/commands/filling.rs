@@ -1,11 +1,14 @@
 //! Fills a table or a materialized view from its query.
 
-use quorate_planner::ddl::views::ViewOp;
+use std::sync::Arc;
+
+use quorate_planner::ddl::views::{RelationKind, ViewOp};
 use quorate_planner::ddl::{BoundDdl, DdlOp};
 use quorate_planner::error::SqlError;
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::copy::Copy;
 use quorate_planner::parse::parse;
+use quorate_planner::plan::Prepared;
 
 use crate::executor::Executor;
 use crate::executor::copy::BulkInsert;
@@ -23,22 +26,43 @@ impl Executor {
         if self.txn.is_idle() {
             self.begin_implicit();
         }
+        let plan = self.plan_before_hiding(op).await?;
         if !self.change_schema(bound.clone()).await? {
             return Ok(tag(op.tag()));
         }
         let catalog = self.txn.catalog();
         let Some(view) = catalog.table(relation).filter(|table| table.materialized.is_some())
         else {
-            return self.fill(op, relation).await;
+            return self.fill(op, relation, plan).await;
         };
         let before = self.act_as_owner(&catalog, view.id)?;
-        let filled = self.fill(op, relation).await;
+        let filled = self.fill(op, relation, None).await;
         self.leave_owner(&before);
         filled
     }
 
+    /// The plan of a new table's query, if the table may hide a name of the search path. Only the
+    /// query of a view has resolved names.
+    async fn plan_before_hiding(&mut self, op: &DdlOp) -> Result<Option<Arc<Prepared>>, SqlError> {
+        let DdlOp::View(ViewOp::Create(new)) = op else { return Ok(None) };
+        let catalog = self.txn.catalog();
+        let mut schemas = self.planner_settings.path.iter();
+        let hides =
+            schemas.any(|schema| catalog.is_taken(&QualifiedName::new(schema, new.name.local())));
+        if new.kind != RelationKind::Table || !hides {
+            return Ok(None);
+        }
+        let query = parse(&new.query.sql)?.remove(0);
+        Box::pin(self.plan_to_run(&query)).await.map(Some)
+    }
+
     /// Inserts the rows of its query into a new or emptied relation.
-    async fn fill(&mut self, op: &DdlOp, relation: &QualifiedName) -> Result<Outcome, SqlError> {
+    async fn fill(
+        &mut self,
+        op: &DdlOp,
+        relation: &QualifiedName,
+        plan: Option<Arc<Prepared>>,
+    ) -> Result<Outcome, SqlError> {
         let sql = match op {
             DdlOp::View(ViewOp::Create(new)) => Some(new.query.sql.clone()),
             _ => {
@@ -50,7 +74,9 @@ impl Executor {
             }
         };
         let query = parse(&sql.unwrap_or_default())?.remove(0);
-        let plan = if matches!(op, DdlOp::View(ViewOp::Refresh { .. })) {
+        let plan = if let Some(plan) = plan {
+            plan
+        } else if matches!(op, DdlOp::View(ViewOp::Refresh { .. })) {
             let plan = self.plan_to_refresh(&query).await?;
             self.privileges().check_owner_may(relation, &plan)?;
             plan
