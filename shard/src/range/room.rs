@@ -143,7 +143,9 @@ impl Replica {
         if is_small && purpose == Purpose::Growth {
             return Ok(charged);
         }
-        charged.push(Charged::new(&self.node, (self.range, first.key.clone()), effect));
+        // The charge outlives the request, which a slice would keep in memory.
+        let place = (self.range, Bytes::copy_from_slice(&first.key));
+        charged.push(Charged::new(&self.node, place, effect));
         let shortage = || {
             // A large transaction must not keep the table from being dropped.
             let is_cure = is_small && purpose == Purpose::System;

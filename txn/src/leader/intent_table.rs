@@ -109,9 +109,16 @@ pub enum InTheWay {
 impl LockTable {
     /// Mirrors a replicated lock.
     pub fn hold(&mut self, key: Bytes, lock: &Lock) {
+        let mut txn = lock.txn.clone();
+        if lock.is_pushable {
+            // It may stay for days. Slices would keep the whole request and its log entry alive.
+            txn.anchor = Bytes::copy_from_slice(&txn.anchor);
+            let entry = self.entries.remove(&key).unwrap_or_default();
+            self.entries.insert(Bytes::copy_from_slice(&key), entry);
+        }
         self.entries.entry(key).or_default().held = Some(Held {
             deletes: lock.value.is_none(),
-            txn: lock.txn.clone(),
+            txn,
             min_commit_ts: lock.min_commit_ts,
             local_ts: lock.local_ts,
             committed: None,
