@@ -62,7 +62,8 @@ pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck
             return true;
         };
         absorb(write, check);
-        false
+        // A write does not say since when its row has been locked.
+        check.held.as_ref().is_some_and(|held| held.sequence != u64::MAX)
     });
 }
 

@@ -116,3 +116,27 @@ async fn commit_without_the_lock(how: RowLock) {
     let error = kv.clone().commit(intent).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
 }
+
+/// Rule W7
+#[tokio::test]
+async fn a_stronger_mode_does_not_hide_the_loss_of_a_lock() {
+    let (_, kv) = cluster();
+    let key = quorate_txn::keys::index_prefix(7, 1);
+    let txn = Txn::begin(kv.clone(), true);
+    txn.follow_grants(&std::sync::Arc::default());
+    let txn = txn.statement(StatementInfo::default());
+    let share = RowLock::of_query(LockStrength::Share, LockWait::NoWait);
+    txn.lock(vec![key.clone()], share).await.unwrap();
+    txn.write(WriteOp::put("a", "1")).unwrap();
+    let unlock = pb::UnlockRequest {
+        owner_id: txn.intent().unwrap().lock_owner.unwrap().to_bytes(),
+        keys: vec![key.clone()],
+        sequence: u64::MAX,
+        ..Default::default()
+    };
+    let request = Outgoing { key: key.clone(), body: Body::Unlock(unlock) };
+    assert!(kv.sender().round(vec![request], ATTEMPT_TIMEOUT).await[0].is_ok());
+    txn.lock(vec![key], nowait()).await.unwrap();
+    let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
+}

@@ -113,6 +113,8 @@ pub struct Owner {
 #[derive(Debug, Default)]
 struct State {
     held: BTreeMap<Bytes, LockStrength>,
+    /// For those that were to become stronger: the number of the last request before that.
+    strengthened: BTreeMap<Bytes, u64>,
     /// What is known of the advisory locks among them.
     grants: BTreeMap<Bytes, confirm::Grant>,
     /// Locks of an earlier attempt, which must be reacquired before they count.
@@ -149,6 +151,7 @@ impl State {
         match self.held.entry(key) {
             Entry::Occupied(mut held) => *held.get_mut() = strength.max(*held.get()),
             Entry::Vacant(free) => {
+                self.strengthened.remove(free.key());
                 self.order.push(free.key().clone());
                 free.insert(strength);
             }
@@ -371,6 +374,7 @@ impl Locks {
             .collect();
         state.order.clear();
         state.grants.clear();
+        state.strengthened.clear();
         drop(state);
         self.kv.lock_owners.remove(&self.owner);
         if !held.is_empty() || !doubted.is_empty() || !spans.is_empty() {
@@ -492,6 +496,7 @@ impl Locks {
         keys.sort_unstable();
         keys.dedup();
         if !keys.is_empty() {
+            self.note_strengthened(&keys);
             self.kv.watch_locks(&self.owner);
         }
         if keys.len() <= ROWS_PER_REQUEST {
@@ -506,6 +511,21 @@ impl Locks {
             }
         }
         Ok(found)
+    }
+
+    /// A request for a stronger mode would get a lost lock back unnoticed (rule W7).
+    fn note_strengthened(&self, keys: &[Bytes]) {
+        let State { held, strengthened, sequence, .. } = &mut *self.owner.state.lock();
+        for key in keys.iter().filter(|key| table_and_index(key).is_some()) {
+            if held.get(key).is_some_and(|held| *held > LockStrength::KeyShare) {
+                strengthened.entry(key.clone()).or_insert(*sequence);
+            }
+        }
+    }
+
+    /// The number of the request since which a held row must have been locked.
+    pub(crate) fn unbroken_since(&self, key: &Bytes) -> u64 {
+        self.owner.state.lock().strengthened.get(key).copied().unwrap_or(u64::MAX)
     }
 
     /// The keys for which a request would be needed.

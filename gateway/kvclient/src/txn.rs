@@ -573,6 +573,9 @@ impl Txn {
         // A lock that the transaction has released again, for example at a savepoint, is not lost.
         for check in checks.iter_mut().filter(|check| check.held.is_some()) {
             check.held.take_if(|_| !self.locks.holds(&check.start));
+            if let Some(held) = &mut check.held {
+                held.sequence = self.locks.unbroken_since(&check.start);
+            }
         }
         if state.isolation == IsolationLevel::Serializable {
             // All reads must be unchanged at commit, so that the transaction serializes there.
