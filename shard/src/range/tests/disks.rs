@@ -94,6 +94,7 @@ async fn prepared_locks_are_committed_only_with_room() {
     let prepare = pb::PrepareRequest {
         txn: Some(meta(11, "a", bench.now())),
         writes: deletes(&bench, &["a", "b", "c", "d"]),
+        record: pb::RecordKind::Preparing.into(),
         is_pushable: true,
         ..Default::default()
     };
