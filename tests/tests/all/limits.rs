@@ -98,8 +98,8 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
         &format!("SELECT concat(v{}) FROM w", ", c".repeat(1_000)),
         &format!("WITH a AS (SELECT random(), {MANY_ROWS}) SELECT count(*) FROM a, a b"),
         &format!("DECLARE c CURSOR WITH HOLD FOR SELECT {MANY_ROWS}; FETCH ALL c"),
-        "DO $$ DECLARE c refcursor; v text := repeat('x', 1000000); BEGIN
-            FOR n IN 1..5000 LOOP c := NULL; OPEN c FOR SELECT length(v) FROM w; END LOOP; END $$",
+        "DO $$ DECLARE r refcursor; long text := repeat('x', 1000000); BEGIN
+            FOR n IN 1..5000 LOOP r := NULL; OPEN r FOR SELECT long FROM w; END LOOP; END $$",
         "DO $$ BEGIN FOR n IN 1..1000000 LOOP
             PERFORM pg_notify('c', n || repeat('x', 7000)); END LOOP; END $$",
         "CREATE FUNCTION deep(v text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN deep(v);
