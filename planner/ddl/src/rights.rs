@@ -8,6 +8,7 @@ use quorate_catalog::databases::MAIN;
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::roles::privileges::{Need, check_needs, relation};
 use quorate_catalog::roles::{Access, On, Rights, Sort, denied, not_owner};
+use quorate_catalog::schemas::SYSTEM_SCHEMAS;
 use quorate_catalog::{CatalogSnapshot, NewType, ObjectId};
 use quorate_types::PgType;
 use quorate_types::array::element_of;
@@ -192,7 +193,10 @@ impl<'a> Needs<'a> {
     }
 
     pub fn in_schema(&mut self, schema: &str, rights: Rights) {
-        if let Ok(on) = self.catalog.schema_object(schema) {
+        // The system's schemas have no grants. Only superusers add to them.
+        if SYSTEM_SCHEMAS.contains(&schema) && rights.has(Rights::CREATE) {
+            self.any_of([], denied("schema", schema));
+        } else if let Ok(on) = self.catalog.schema_object(schema) {
             self.any_of([Right::Privileges(on, Sort::Schema, rights)], denied("schema", schema));
         }
     }
