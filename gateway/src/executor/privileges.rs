@@ -157,9 +157,12 @@ impl Privileges {
     ) -> Self {
         let catalog = txn.catalog();
         let is_open = gateway.is_open();
-        // A role that is renamed keeps its sessions.
-        let known = client.role.filter(|id| catalog.access().role(*id).is_some());
-        let login = known.unwrap_or_else(|| role_id(&catalog, &client.user, is_open));
+        // A role that is renamed keeps its sessions. Those of a dropped one pass to no other role.
+        let login = match client.role {
+            Some(id) if catalog.access().role(id).is_some() => id,
+            Some(_) => NOBODY,
+            None => role_id(&catalog, &client.user, is_open),
+        };
         Self {
             catalog,
             newer: txn.newer_catalog(),
@@ -180,6 +183,14 @@ impl Privileges {
             cached.session_user.as_ref().filter(|_| may_choose()).map_or(self.login, id);
         let role = cached.role.as_ref().map_or(session_user, id);
         Self { session_user, role, ..self }
+    }
+
+    /// `session_user`. The name that the session has `given` may be another role's by now.
+    pub(super) fn session_name<'a>(&'a self, given: &'a str) -> &'a str {
+        match self.is_open && self.session_user == FIRST {
+            true => given,
+            false => self.catalog.access().name_of(self.session_user),
+        }
     }
 
     /// Whether the current role is a superuser.

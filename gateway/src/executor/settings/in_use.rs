@@ -111,7 +111,7 @@ impl SettingsAccess for InUse {
         let state = self.0.lock();
         let State { settings, privileges, change_count, .. } = &*state;
         (*change_count > known).then(|| {
-            let session_user = settings.builtin(SESSION_USER).into_owned();
+            let session_user = privileges.session_name(&settings.builtin(SESSION_USER)).to_owned();
             Configured {
                 count: *change_count,
                 role: privileges.role,

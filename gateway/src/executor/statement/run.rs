@@ -378,11 +378,14 @@ impl Executor {
     ) -> Result<SessionValues, SqlError> {
         let open = self.txn.running()?;
         let begun = open.txn.begun_at().to_micros();
-        let Privileges { role, newer, .. } = self.privileges();
+        let privileges = self.privileges();
+        let given = self.client.session_user(&self.settings);
+        let session_user = privileges.session_name(given).to_owned();
+        let Privileges { role, newer, .. } = privileges;
         let context = RunContext {
             role,
-            user: self.client.role_name(&self.settings).to_owned(),
-            session_user: self.client.session_user(&self.settings).to_owned(),
+            user: self.settings.cached().role.clone().unwrap_or_else(|| session_user.clone()),
+            session_user,
             catalog: open.catalog().clone(),
             path: self.planner_settings.path.clone(),
             restriction: self.restriction,

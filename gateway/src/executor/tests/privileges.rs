@@ -236,6 +236,24 @@ async fn a_session_keeps_the_rights_of_its_renamed_role() {
 }
 
 #[tokio::test]
+async fn a_session_gains_nothing_from_a_new_role_with_its_name() {
+    for change in ["DROP ROLE early", "ALTER ROLE early RENAME TO late"] {
+        let mut first = superuser().await;
+        run(&mut first, "CREATE ROLE early LOGIN").await.unwrap();
+        let count = "CREATE FUNCTION counted() RETURNS bigint LANGUAGE sql SET role = none \
+                     AS 'SELECT count(*) FROM t'";
+        run(&mut first, count).await.unwrap();
+        let mut early = session_of(&first, "early", "quorate");
+        run(&mut first, change).await.unwrap();
+        run(&mut first, "CREATE ROLE early LOGIN SUPERUSER").await.unwrap();
+        for statement in ["TABLE t", "SELECT counted()"] {
+            let denied = run(&mut early, statement).await.expect_err(statement);
+            assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{change}: {statement}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn errors_quote_rows_only_to_those_who_may_read_them() {
     let mut first = superuser().await;
     for (right, is_quoted) in [("UPDATE", false), ("SELECT", true)] {
