@@ -1,5 +1,7 @@
 //! Lists of grants, and the objects that they are on.
 
+use std::collections::BTreeMap;
+
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 
@@ -27,6 +29,33 @@ pub fn add_grant(grants: &mut Vec<Grant>, new: &Grant) {
     }
 }
 
+/// The grant options of a role, without those that it has passed on and been granted back.
+fn options_from_others(grants: &[Grant], owner: ObjectId, role: ObjectId) -> Rights {
+    let passed = || {
+        let with_option = grants.iter().filter(|grant| grant.options.any());
+        with_option.filter_map(|grant| Some((grant.to.filter(|to| *to != owner)?, grant)))
+    };
+    // The role and those to whom it has passed an option, with what each has from elsewhere.
+    let mut held = BTreeMap::from([(role, Rights::default())]);
+    while let Some((to, _)) =
+        passed().find(|(to, grant)| held.contains_key(&grant.by) && !held.contains_key(to))
+    {
+        held.insert(to, Rights::default());
+    }
+    loop {
+        let before = held.clone();
+        for (to, grant) in passed() {
+            let backed = before.get(&grant.by).map_or(u16::MAX, |options| options.0);
+            if let Some(options) = held.get_mut(&to) {
+                *options = options.and(Rights(grant.options.0 & backed));
+            }
+        }
+        if held == before {
+            return held.get(&role).copied().unwrap_or_default();
+        }
+    }
+}
+
 /// Revokes what one role granted to another. Dependent grants are revoked with `cascade`, and are
 /// an error without.
 pub fn take_grant(
@@ -43,9 +72,7 @@ pub fn take_grant(
     }
     grants.retain(|grant| grant.rights.any());
     let Some(to) = old.to.filter(|to| *to != owner) else { return Ok(()) };
-    let kept = grants.iter().filter(|grant| grant.to == Some(to));
-    let kept = kept.fold(Rights::default(), |all, grant| all.and(grant.options));
-    let lost = old.rights.without(kept);
+    let lost = old.rights.without(options_from_others(grants, owner, to));
     let on = grants.iter().filter(|grant| grant.by == to);
     let on = on.map(|grant| Grant {
         rights: Rights(grant.rights.0 & lost.0),
