@@ -5,6 +5,7 @@ use std::sync::Arc;
 pub use quorate_bind::Violation;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::partitions::{BOUND, Bound, PartitionOf};
+use quorate_catalog::roles::On;
 use quorate_catalog::roles::privileges::{Need, check_needs};
 use quorate_catalog::tables::ForeignKeyDef;
 use quorate_catalog::tables::foreign_keys::referring;
@@ -35,7 +36,12 @@ impl Planner {
                 needs.retain(Need::is_call);
                 check_needs(catalog, author, &needs)?;
             }
-            if self.violating(table, (sought, 1), (catalog, &txn), style).await?.next().await? {
+            // The key of a bound is the parent's code, and must not gain a partition's rights.
+            let owner = catalog.access().owner(On::Object(table.id));
+            let would_gain = matches!(sought, Violation::Bound)
+                && !catalog.access().has_rights_of(author, owner);
+            let how = (if would_gain { author } else { owner }, style);
+            if self.violating(table, (sought, 1), (catalog, &txn), how).await?.next().await? {
                 return Err(error);
             }
         }
@@ -55,8 +61,8 @@ impl Planner {
         most: usize,
     ) -> SqlResult<Vec<Option<String>>> {
         let most = i32::try_from(most).unwrap_or(i32::MAX);
-        let style = FormatSettings::default();
-        let mut rows = self.violating(table, (sought, most), (catalog, &txn), style).await?;
+        let how = (catalog.access().owner(On::Object(table.id)), FormatSettings::default());
+        let mut rows = self.violating(table, (sought, most), (catalog, &txn), how).await?;
         let columns =
             Vec::from_iter(sought.columns(table).iter().filter_map(|id| table.column(*id)));
         if columns.is_empty() {
@@ -74,13 +80,13 @@ impl Planner {
         Ok(keys)
     }
 
-    /// Runs the query for a violation with the rights of the table's owner.
+    /// Runs the query for a violation with the rights of a role.
     async fn violating(
         &self,
         table: &Arc<TableDef>,
         sought: (Violation<'_>, i32),
         (catalog, txn): (&Arc<CatalogSnapshot>, &Arc<dyn KvTxn>),
-        style: FormatSettings,
+        (role, style): (ObjectId, FormatSettings),
     ) -> SqlResult<quorate_rows::Rows> {
         let plan = Arc::new(self.violation(table, sought, catalog, style)?);
         let context = ExecContext {
@@ -89,7 +95,7 @@ impl Planner {
             nesting: quorate_rows::Nesting { is_read_only: true, ..Default::default() },
             session: Arc::new(SessionValues {
                 style,
-                ..SessionValues::of_owner(catalog, table.id)
+                ..SessionValues::in_background(catalog, role)
             }),
             catalog: Arc::clone(catalog),
         };
