@@ -410,6 +410,8 @@ impl Executor {
 
         let check =
             async |run: Run| supervised(&*run.session, deferred::check(&deferred, all, &run)).await;
-        Box::pin(self.with_routines(&Demands::default(), check)).await
+        // An error is sent after the transaction has ended, and with it `SET LOCAL ROLE`.
+        let checked = Box::pin(self.with_routines(&Demands::default(), check)).await;
+        checked.map_err(|error| self.privileges().redact(&error))
     }
 }

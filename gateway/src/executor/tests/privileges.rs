@@ -265,6 +265,22 @@ async fn errors_quote_rows_only_to_those_who_may_read_them() {
 }
 
 #[tokio::test]
+async fn a_commit_quotes_no_row_that_the_role_of_its_block_may_not_read() {
+    let mut first = superuser().await;
+    for statement in [
+        "CREATE TABLE booked (r int4range, EXCLUDE USING gist (r WITH &&) INITIALLY DEFERRED)",
+        "INSERT INTO booked VALUES ('[42,77)')",
+        "GRANT INSERT ON booked TO nobody",
+        "BEGIN; SET LOCAL ROLE nobody; INSERT INTO booked VALUES ('[0,1000)')",
+    ] {
+        run(&mut first, statement).await.unwrap();
+    }
+    let error = run(&mut first, "COMMIT").await.unwrap_err();
+    assert_eq!(error.sqlstate.code(), "23P01");
+    assert!(first.redact(&error).detail.is_none());
+}
+
+#[tokio::test]
 async fn sessions_begin_with_the_settings_of_the_cluster() {
     let mut first = superuser().await;
     let wrong = run(&mut first, "ALTER SYSTEM SET idle_session_timeout = 'soon'").await;
