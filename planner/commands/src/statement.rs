@@ -3,13 +3,17 @@
 use std::sync::Arc;
 
 use quorate_bind::checked_tokens;
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::databases::MAIN;
+use quorate_catalog::names::is_temporary;
+use quorate_ddl::tables::TableOp;
 use quorate_ddl::{DdlOp, syntax};
 use quorate_syntax::asof::{self, AsOf};
 use quorate_syntax::fingerprint::{self, Literal};
 use quorate_syntax::{chains, grammar, locate, tokens};
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult};
-use sqlparser::tokenizer::TokenWithSpan;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::kind::StatementKind;
 use crate::{command, reports};
@@ -33,6 +37,8 @@ pub struct Statement {
     pub notices: Vec<SqlError>,
     /// Whether the statement is the query of a cursor.
     pub of_cursor: bool,
+    /// The names in a command that have three parts or more.
+    long_names: Vec<Vec<String>>,
     tokens: Arc<[TokenWithSpan]>,
     whole: Arc<str>,
 }
@@ -59,6 +65,19 @@ fn statements(mut all: Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Statemen
     Ok(out)
 }
 
+fn long_names(tokens: &[TokenWithSpan]) -> Vec<Vec<String>> {
+    let part = |token: &TokenWithSpan| match &token.token {
+        Token::Word(word) if word.quote_style.is_some() => Some(word.value.clone()),
+        Token::Word(word) => Some(word.value.to_lowercase()),
+        _ => None,
+    };
+    tokens
+        .chunk_by(|a, b| a.token == Token::Period || b.token == Token::Period)
+        .filter(|name| name.len() >= 5)
+        .map(|name| name.iter().filter_map(part).collect())
+        .collect()
+}
+
 fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Statement> {
     chains::check(&tokens)?;
     let text: Arc<str> = tokens::text_of(whole, &tokens).into();
@@ -75,6 +94,7 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
         | StatementKind::Do(..) => Arc::from(fingerprint::without_values(&text)),
         _ => text,
     };
+    let is_command = kind != StatementKind::Plan || syntax::is_ddl(&tokens);
     let mut statement = Statement {
         text,
         fingerprint: "".into(),
@@ -84,6 +104,7 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
         as_of: None,
         notices: Vec::new(),
         of_cursor: false,
+        long_names: if is_command { long_names(&tokens) } else { Vec::new() },
         tokens: Arc::from([]),
         whole: Arc::clone(whole),
     };
@@ -109,6 +130,30 @@ impl Statement {
     /// The text that the statement is a part of, with the comments around it.
     pub fn source(&self) -> &str {
         &self.whole
+    }
+
+    /// Refuses a command that names an object of another database. The names in
+    /// [`Self::kind`] lack their database, so the command would act on an object of this one.
+    ///
+    /// # Errors
+    /// `0A000`
+    pub fn check_database(&self, database: &str, catalog: &CatalogSnapshot) -> SqlResult<()> {
+        let names_only_tables = matches!(
+            self.kind,
+            StatementKind::Ddl(DdlOp::Table(TableOp::Drop { .. } | TableOp::Truncate { .. }))
+        );
+        let is_schema = |name: &str| catalog.has_schema(name) || is_temporary(name);
+        for name in &self.long_names {
+            let [first, second, _, ..] = name.as_slice() else { continue };
+            let is_here = first == database || database == MAIN && first == "postgres";
+            let may_be_column = is_schema(first) && !names_only_tables;
+            if is_schema(second) && !is_here && !may_be_column {
+                let name = name.join(".");
+                let message = format!("cross-database references are not implemented: \"{name}\"");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+        }
+        Ok(())
     }
 
     /// The types of the lifted literals, which follow the client's parameters.

@@ -90,6 +90,7 @@ impl StatementPlanner<'_> {
         if statement.kind == StatementKind::Plan {
             return Ok(());
         }
+        statement.check_database(&self.options.database, &self.txn.catalog())?;
         let written = statement.kind.clone();
         match statement.kind.resolve_names(Names::new(&self.txn.catalog(), &self.options.path)) {
             Err(error)
