@@ -223,6 +223,8 @@ fn liftable_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
     let mut open = vec![false];
     // Whether this is inside the conflict target of ON CONFLICT.
     let mut infers = false;
+    // Whether the next SET begins assignments. Any other is a name.
+    let mut updates = is(tokens, 0, "update");
     for (i, token) in tokens.iter().enumerate() {
         let here = open.last_mut();
         let Some(here) = here else { return Vec::new() };
@@ -237,11 +239,15 @@ fn liftable_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
                 open.pop();
             }
             Token::Word(w) if w.quote_style.is_none() => {
+                let opens = tokens.get(i + 1).is_some_and(|next| next.token == Token::LParen);
                 match w.value.to_ascii_lowercase().as_str() {
                     "conflict" => infers = i > 0 && is(tokens, i - 1, "on"),
-                    "do" => infers = false,
+                    "where" | "values" | "set" | "on" | "do" if is_label(tokens, i) => {}
+                    "do" => (infers, updates) = (false, is(tokens, i + 1, "update")),
                     "where" if infers => {}
-                    "where" | "values" | "set" => *here = true,
+                    "where" => *here = true,
+                    "values" => *here |= opens,
+                    "set" => *here |= std::mem::take(&mut updates),
                     "on" => {
                         let distinct = i > 0 && is(tokens, i - 1, "distinct");
                         *here = !distinct && !is(tokens, i + 1, "conflict");
@@ -265,6 +271,11 @@ fn liftable_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
 
 fn is(tokens: &[TokenWithSpan], i: usize, what: &str) -> bool {
     crate::tokens::is_word(tokens.get(i), what)
+}
+
+/// Whether a word follows a dot or `AS`, where any keyword is a name.
+fn is_label(tokens: &[TokenWithSpan], i: usize) -> bool {
+    i > 0 && (tokens[i - 1].token == Token::Period || is(tokens, i - 1, "as"))
 }
 
 /// A literal that is cast is converted when it is planned, as PostgreSQL does.
