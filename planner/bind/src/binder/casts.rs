@@ -141,6 +141,9 @@ impl Binder<'_> {
                     || ty == CONFIG && self.has_configurations();
                 let param_type = if is_name { PgType::Text } else { ty };
                 let known = *self.params[*place].get_or_insert(param_type);
+                if *place >= self.first_lifted && known != param_type {
+                    return Err(SqlError::unsupported("a parameter for a literal of two types"));
+                }
                 if allowed(known, ty) != Some(Context::Implicit)
                     && !known.is_string()
                     && !ty.is_string()

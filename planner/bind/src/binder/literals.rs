@@ -93,7 +93,9 @@ impl Binder<'_> {
         if self.params.len() < number {
             self.params.resize(number, None);
         }
-        let ty = self.params[number - 1].unwrap_or(PgType::Unknown);
+        // A string gets a type anew for each use, as on the left of `BETWEEN`.
+        let is_string = self.lifted_strings.binary_search(&(number - 1)).is_ok();
+        let ty = self.params[number - 1].filter(|_| !is_string).unwrap_or(PgType::Unknown);
         Ok(Expr::new(Kind::Param(number - 1), ty, Vec::new()))
     }
 
@@ -120,7 +122,9 @@ impl Binder<'_> {
     /// Says that the parameters from this place on stand for literals.
     #[must_use]
     pub fn with_lifted(self, first_lifted: usize) -> Self {
-        Self { first_lifted, ..self }
+        let lifted = first_lifted..self.params.len();
+        let lifted_strings = lifted.filter(|place| self.params[*place].is_none()).collect();
+        Self { first_lifted, lifted_strings, ..self }
     }
 
     /// A new parameter after those of the statement's text.

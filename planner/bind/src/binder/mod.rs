@@ -226,6 +226,8 @@ pub struct Binder<'a> {
     versions: versions::Versions,
     /// The first parameter that stands for a literal.
     first_lifted: usize,
+    /// Those of them that stand for strings, ascending.
+    lifted_strings: Vec<usize>,
     /// The value of `merge_action()`, within the `RETURNING` list of a `MERGE`.
     merge_action: Option<Expr>,
     /// The variables of the routine whose body is being bound.
@@ -285,6 +287,7 @@ impl<'a> Binder<'a> {
             calls: Calls::default(),
             versions: versions::Versions::default(),
             first_lifted: usize::MAX,
+            lifted_strings: Vec::new(),
             merge_action: None,
             variables: None,
             inputs: Vec::new(),
