@@ -1,6 +1,7 @@
 //! Gives texts the type of their collation wherever they are ordered.
 
 use quorate_functions::sort_keys::JSONB_KEY;
+use quorate_types::array::array_of;
 use quorate_types::collation::{Collated, CollationId};
 use quorate_types::error::SqlResult;
 use quorate_types::{PgType, RowType};
@@ -73,6 +74,12 @@ impl Binder<'_> {
             _ if self.reader.is_fixed => Ok(value),
             (PgType::Jsonb, Some(order)) => {
                 self.plain_call(JSONB_KEY, vec![value, Expr::constant(String::new(), order.ty())])
+            }
+            (PgType::Array(element), Some(_))
+                if RowType::in_type(element.ty()).is_some_and(|row| self.has_texts(row)) =>
+            {
+                let row = self.ordered(Expr::null(element.ty()))?;
+                self.convert(value, array_of(row.ty)?, false)
             }
             _ => Ok(value),
         }
