@@ -103,6 +103,20 @@ impl Binder<'_> {
         self.convert(value, ty, false)
     }
 
+    /// Gives arrays of plain texts the collation of another, if that changes which are equal.
+    fn share_equality(&mut self, arrays: &mut [Expr]) -> SqlResult<()> {
+        let of_texts = |array: &Expr| Collated::in_type(element_of(array.ty)?);
+        let is_blind = |text: &Collated| !text.collation().is_deterministic;
+        let Some(text) = arrays.iter().filter_map(of_texts).find(is_blind) else { return Ok(()) };
+        for array in arrays {
+            if element_of(array.ty).is_some() {
+                let ty = array.ty.with_collated_texts(Some(text));
+                *array = self.convert(std::mem::take(array), ty, false)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Makes plain texts of the arguments of a function that compares none of them with another.
     /// Returns the collation that a text which it returns has.
     pub(super) fn take_collation(
@@ -111,6 +125,9 @@ impl Binder<'_> {
         args: &mut [Expr],
     ) -> SqlResult<Option<Collated>> {
         self.prefer_explicit(args)?;
+        if matches!(name, "pg_overlaps" | "pg_contains" | "pg_contained") && !self.reader.is_fixed {
+            self.share_equality(args)?;
+        }
         if !args.iter().any(|arg| Collated::in_type(arg.ty).is_some()) {
             return Ok(None);
         }
