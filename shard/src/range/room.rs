@@ -110,6 +110,16 @@ impl Replica {
         writes: &[pb::Write],
         is_part: bool,
     ) -> Result<Vec<Charged<'_>>, pb::RangeError> {
+        self.admit_effect(writes, is_part, false)
+    }
+
+    /// With `are_locked`, the values of the writes are in their locks.
+    fn admit_effect(
+        &self,
+        writes: &[pb::Write],
+        is_part: bool,
+        are_locked: bool,
+    ) -> Result<Vec<Charged<'_>>, pb::RangeError> {
         let (Some(disk), Some(raft), Some(first)) =
             (&self.node.disk, self.node.raft(), writes.first())
         else {
@@ -124,6 +134,8 @@ impl Replica {
         if disks.headroom > ROOMY_BYTES && !is_part {
             return Ok(Vec::new());
         }
+        let locked = if are_locked { self.bytes_in(Cf::Locks, writes)? } else { 0 };
+        let bytes = bytes + locked;
         // No write ends more than the whole range. While that bound is harmless, it spares the
         // look-ups.
         let bound = WRITTEN_TIMES * self.core.lock().state.bytes;
@@ -136,9 +148,9 @@ impl Replica {
         if is_harmless && writes.iter().any(|write| !write.must_be_absent) {
             charged.push(Charged::new(&self.node, (self.range, Bytes::new()), bound));
         }
-        let replaced = if is_harmless { 0 } else { self.replaced_bytes(writes)? };
+        let replaced = if is_harmless { 0 } else { self.bytes_in(Cf::Latest, writes)? };
         let effect = WRITTEN_TIMES * (bytes + replaced);
-        disk.state_before_writing(replaced);
+        disk.state_before_writing(replaced + locked);
         let is_small = effect < SMALL_BYTES && !is_part;
         if is_small && purpose == Purpose::Growth {
             return Ok(charged);
@@ -167,16 +179,16 @@ impl Replica {
         let prepared = self.core.lock().leader.as_ref().map_or_else(Vec::new, |leader| {
             keys.iter().filter(|key| leader.has_prepared_lock_at(key)).map(ending).collect()
         });
-        self.admit_to_disks(&prepared, false)
+        self.admit_effect(&prepared, false, true)
     }
 
-    /// The size of the rows that these writes end.
-    fn replaced_bytes(&self, writes: &[pb::Write]) -> Result<u64, pb::RangeError> {
+    /// The size of the rows or locks that these writes end.
+    fn bytes_in(&self, cf: Cf, writes: &[pb::Write]) -> Result<u64, pb::RangeError> {
         let rows = self.node.engine.snapshot();
         let mut bytes = 0;
         let weighs = !Bug::EffectsUnweighed.is_injected();
         for write in writes.iter().filter(|write| weighs && !write.must_be_absent) {
-            let read = rows.read(Cf::Latest, &write.key, &mut |row| bytes += row.len() as u64);
+            let read = rows.read(cf, &write.key, &mut |row| bytes += row.len() as u64);
             read.map_err(|error| errors::unavailable(error.to_string()))?;
         }
         Ok(bytes)

@@ -113,6 +113,31 @@ async fn prepared_locks_are_committed_only_with_room() {
     }
 }
 
+#[tokio::test]
+async fn the_values_of_prepared_locks_need_room_too() {
+    let (mut bench, space, guard) = bench_on_disk(10_000 * MIB).await;
+    let prepare = pb::PrepareRequest {
+        txn: Some(meta(11, "e", bench.now())),
+        writes: vec![pb::Write { value: vec![7; 4 << 20].into(), ..put("e", bench.now()) }],
+        is_pushable: true,
+        ..Default::default()
+    };
+    assert!(matches!(bench.carry_out(Ask::Prepare(prepare)).await, Answer::Prepare(_)));
+    bench.ranges.engine.flush().expect("it is flushed");
+    let commit = Ask::Resolve(pb::ResolveRequest {
+        txn_id: TxnId(11).to_bytes(),
+        keys: vec![key("e")],
+        verdict: Some(Verdict::Committed(bench.now()).to_pb()),
+        ingests: false,
+    });
+    for (free, is_refused) in [(43 * MIB, true), (90 * MIB, false)] {
+        space.set(free);
+        guard.poll().expect("no disk");
+        let answer = bench.carry_out(commit.clone()).await;
+        assert_eq!(matches!(answer, Answer::Error(_)), is_refused, "{answer:?}");
+    }
+}
+
 #[test]
 fn a_write_that_is_admitted_by_its_size_is_found() {
     assert_found("S10", Bug::EffectsUnweighed, a_part_stays_charged_until_it_is_resolved);
