@@ -179,6 +179,15 @@ impl DiskView {
             && range.start.as_ref() >= DB_START
             && self.has_majority_with_room(range)
     }
+
+    /// Whether a full node gets the snapshot of a range with so many bytes: the range depends on
+    /// that voter, and the snapshot fits into the reserves.
+    pub fn sends_into_reserve(&self, to: NodeId, range: &pb::RangeDescriptor, bytes: u64) -> bool {
+        let mut rooms = range.voters().filter_map(|voter| self.rooms.get(&NodeId(voter.node_id)));
+        range.voters().any(|voter| voter.node_id == to.0)
+            && !self.withholds_from(to, range)
+            && rooms.all(|room| room.free > floor_of(room.reserve) / 2 * 3 + WRITTEN_TIMES * bytes)
+    }
 }
 
 impl fmt::Display for DiskState {
@@ -342,6 +351,27 @@ fn write_ballast(path: &Path, bytes: u64) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_voter_gets_a_snapshot_only_if_its_range_needs_it() {
+        let voter = |node_id| pb::Replica { node_id, ..Default::default() };
+        let range = pb::RangeDescriptor {
+            start: bytes::Bytes::from_static(DB_START),
+            replicas: (1..=3).map(voter).collect(),
+            ..Default::default()
+        };
+        let (full, free, reserve) = (NodeId(3), 900, 1_000);
+        let mut view = DiskView {
+            full: [(full, pb::DiskFull { free, reserve, node_id: full.0 })].into(),
+            with_room: [NodeId(1), NodeId(2)].into(),
+            rooms: [(full, pb::DiskRoom { free, reserve })].into(),
+            headroom: 0,
+        };
+        assert!(!view.sends_into_reserve(full, &range, 100));
+        view.with_room.remove(&NodeId(2));
+        assert!(view.sends_into_reserve(full, &range, 100));
+        assert!(!view.sends_into_reserve(full, &range, 300));
+    }
 
     #[derive(Debug, Default)]
     struct FakeSpace(Mutex<Space>);

@@ -20,7 +20,7 @@ use super::machine::{
 };
 use super::quiet::bucket_of;
 use super::shared::{GroupShared, RaftMetrics};
-use crate::disk::{DiskGuard, DiskState, DiskView, floor_of};
+use crate::disk::{DiskGuard, DiskState, DiskView, RESUME_PERCENT, floor_of};
 use crate::engine::Engine;
 use crate::incarnations::Incarnations;
 use crate::log::LogStore;
@@ -447,12 +447,16 @@ impl RaftHandle {
 
     /// Whether this node's disk stays above its reserve with `more` bytes of a snapshot, besides
     /// those that are `stored`. That of an empty range may use the reserve, because it frees space.
+    /// So may one that begins on a full disk: leaders send it only if their range needs this node.
     pub fn has_room_for_snapshot(&self, stored: u64, more: u64) -> bool {
         self.shared.disk.get().is_none_or(|disk| {
             let is_above = disk.state_before_writing(more) == DiskState::Ok;
             let room = disk.room(more);
             let unflushed = || self.shared.deps.engine.metrics().unflushed_bytes;
+            let full_upto = room.reserve + room.reserve / 100 * RESUME_PERCENT;
+            let was_full = !is_above && room.free + stored + more <= full_upto;
             is_above && room.free > room.reserve
+                || was_full && room.free > floor_of(room.reserve) / 2 * 3 + stored + unflushed()
                 || stored + more <= EMPTY_SNAPSHOT_BYTES_MAX
                     && room.free > floor_of(room.reserve) + unflushed()
         })

@@ -48,8 +48,13 @@ impl Worker {
     pub(super) fn start_snapshot(&mut self, range: RangeId, message: Message) {
         let peer = PeerId(message.to);
         let Some(group) = self.groups.get(&range) else { return };
-        // Rule S5: a node with a full disk gets only the snapshot of an empty range.
-        let is_full = |to: &NodeId| self.node.disks.read().full.contains_key(to);
+        // Rule S5: a node with a full disk gets only the snapshot of an empty range, or of one that
+        // depends on it.
+        let disks = self.node.disks.read().clone();
+        let (descriptor, bytes) = (group.descriptor(), group.state.bytes);
+        let is_full = |to: &NodeId| {
+            disks.full.contains_key(to) && !disks.sends_into_reserve(*to, &descriptor, bytes)
+        };
         let is_asked = group
             .raw
             .raft
