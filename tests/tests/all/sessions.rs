@@ -21,6 +21,22 @@ async fn a_session_ends_with_its_temporary_schema() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_that_is_never_idle_ends_with_its_temporary_schema() {
+    let database = Database::alone().await;
+    let url = database.url(0);
+    let owner = bank::connect(&url).await.expect("it answers");
+    let other = bank::connect(&url).await.expect("it answers");
+    owner.batch_execute("CREATE TABLE hidden (id int)").await.expect("created");
+    let create = "BEGIN; CREATE TEMP TABLE hidden (id int); COMMIT AND CHAIN";
+    owner.batch_execute(create).await.expect("created");
+    let name = "SELECT nspname::text FROM pg_namespace WHERE nspname LIKE 'pg_temp%'";
+    let name: String = other.query_one(name, &[]).await.expect("it is there").get(0);
+    other.batch_execute(&format!("DROP SCHEMA {name} CASCADE")).await.expect("dropped");
+    owner.batch_execute("COMMIT; DROP TABLE hidden").await.expect_err("the session ends");
+    other.batch_execute("TABLE hidden").await.expect("the permanent table stays");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_are_seen_cancelled_and_ended() {
     let database = Database::alone().await;
     let url = database.url(0);

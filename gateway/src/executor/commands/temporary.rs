@@ -26,11 +26,17 @@ impl Executor {
         catalog.schema(&self.temporary.schema).is_some()
     }
 
-    /// Notes between two transactions that the temporary schema is committed.
+    /// Notes that the temporary schema is committed, and that no open transaction has dropped it.
+    /// A session may never be seen between two transactions.
     pub(crate) fn note_temporary(&mut self) {
-        if self.temporary.in_use.is_some() && self.txn.is_idle() && self.has_temporary_schema() {
-            self.temporary.is_stored = true;
+        let temporary = &self.temporary;
+        if temporary.in_use.is_none() || temporary.is_stored || self.txn.refuse_failed().is_err() {
+            return;
         }
+        let committed = self.gateway.catalog().current().of(&self.client.home);
+        let stored = committed.schema(&temporary.schema).map(|schema| schema.id);
+        let own = self.txn.catalog().schema(&temporary.schema).map(|schema| schema.id);
+        self.temporary.is_stored = stored.is_some() && stored == own;
     }
 
     /// Whether somebody else has dropped the temporary schema, as happens to that of a silent node.

@@ -236,11 +236,17 @@ impl Executor {
             Ok(())
         };
         self.has_committed |= commits && ended.is_ok();
+        // The procedure's next statements use a newer catalog.
+        self.note_temporary();
+        let checked = match self.temporary.is_stored {
+            true => Box::pin(self.check_temporary()).await,
+            false => Ok(()),
+        };
         self.begin_implicit();
         self.txn.next_statement(&self.settings, &Arc::from("CALL"));
         // The statement can no longer be retried after a conflict.
         self.txn.running()?.txn.lock_before_writing();
-        ended
+        checked.and(ended)
     }
 
     /// Runs a command with the role and the settings of the routines around it.

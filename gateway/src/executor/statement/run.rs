@@ -46,6 +46,7 @@ impl Executor {
         let now_us = self.gateway.kv().clock().physical().to_micros();
         self.client.activity.set_active(&statement.text, now_us);
         self.txn.check_database()?;
+        self.note_temporary();
         if self.temporary.is_stored {
             Box::pin(self.check_temporary()).await?;
         }
