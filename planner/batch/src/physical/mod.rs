@@ -187,14 +187,16 @@ impl<'a> Builder<'a> {
         self.merged(step, Arc::new(sort), order)
     }
 
-    /// Sorted partitions as one.
+    /// Sorted partitions as one, whose order DataFusion does not see. It would take `a > 5 OR NULL`
+    /// for sorted too, and end its groups early.
     fn merged(&self, step: &Step, input: Physical, order: &Order) -> SqlResult<Physical> {
+        let hidden = |sorted: Physical| streams::mapped(sorted, std::convert::identity).or_sql();
         if partitions_of(&input) == 1 {
-            return Ok(input);
+            return hidden(input);
         }
         let keys = ordering(order, Compiler(&step.columns))?;
         let merge = SortPreservingMergeExec::new(keys, self.in_turns(input, None)?);
-        Ok(Arc::new(merge.with_fetch(order.limit)))
+        hidden(Arc::new(merge.with_fetch(order.limit)))
     }
 
     fn count(&mut self, step: &Step, counter: usize) -> SqlResult<Physical> {
