@@ -2,6 +2,7 @@
 //!
 //! The parser reads no file and no address, and it limits how far entities expand.
 
+use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
 use uppsala::{Document, NodeId, NodeKind, Parser};
@@ -15,6 +16,10 @@ use crate::{text, watchdog};
 const DEPTH_MAX: u32 = 256;
 /// The bytes that the entities of a document may expand to.
 const EXPANSION_MAX: usize = 1 << 20;
+/// The references that the parser may follow within entities. It counts only the bytes that result.
+const REFERENCES_MAX: usize = 1 << 20;
+/// The entities in use times the document's bytes. The parser counts the lines anew for each.
+const ENTITY_WORK_MAX: usize = 1 << 30;
 /// The attributes of one element. The parser compares all pairs, and cannot be cancelled.
 const ATTRIBUTES_MAX: usize = 2_000;
 /// The bytes that the parser needs for each byte of a text with many small nodes.
@@ -125,6 +130,61 @@ fn check_attributes(text: &str) -> SqlResult<()> {
     Ok(())
 }
 
+/// The names of the entities to which a text refers.
+fn references(text: &str) -> impl Iterator<Item = &str> {
+    text.split('&').skip(1).filter_map(|after| Some(after.split_once(';')?.0))
+}
+
+/// The name and the value of an entity, from what follows `<!ENTITY`. Character references are
+/// resolved, since they can spell a reference to an entity.
+fn declared_entity(rest: &str) -> Option<(&str, String)> {
+    let is_end = |next: char| SPACES.contains(&next) || next == '<';
+    let (name, quoted) = rest.trim_start_matches(SPACES).split_once(is_end)?;
+    let quoted = quoted.trim_start_matches(SPACES);
+    let quote = quoted.chars().next().filter(|first| matches!(first, '"' | '\''))?;
+    let mut parts = quoted[1..].split_once(quote)?.0.split("&#");
+    let mut value = String::from(parts.next()?);
+    for (number, after) in parts.filter_map(|part| part.split_once(';')) {
+        let code = match number.strip_prefix('x') {
+            Some(hexadecimal) => u32::from_str_radix(hexadecimal, 16),
+            None => number.parse(),
+        };
+        value.extend(code.ok().and_then(char::from_u32));
+        value.push_str(after);
+    }
+    Some((name, value))
+}
+
+/// Refuses entities that would keep the parser busy for long. What only looks like a declaration
+/// counts too.
+fn check_entities(text: &str) -> Result<(), String> {
+    if !text.contains("<!DOCTYPE") {
+        return Ok(());
+    }
+    let declarations = text.match_indices("<!ENTITY").map(|(at, mark)| &text[at + mark.len()..]);
+    let entities = Vec::from_iter(declarations.filter_map(declared_entity));
+    let mut inner: HashMap<&str, Vec<&str>> = HashMap::new();
+    for (name, value) in &entities {
+        watchdog::progress(value.len());
+        inner.entry(*name).or_default().extend(references(value));
+    }
+    let used: HashSet<&str> = references(text).filter(|name| inner.contains_key(*name)).collect();
+    if used.len().saturating_mul(text.len()) > ENTITY_WORK_MAX {
+        return Err(String::from("The document uses too many entities for its length."));
+    }
+    let (mut pending, mut followed) = (Vec::from_iter(used), 0);
+    while let Some(name) = pending.pop() {
+        watchdog::step();
+        let Some(names) = inner.get(name) else { continue };
+        followed += names.len();
+        if followed > REFERENCES_MAX {
+            return Err(String::from("The entities refer to each other too often."));
+        }
+        pending.extend_from_slice(names);
+    }
+    Ok(())
+}
+
 /// Whether only comments and processing instructions precede a `DOCTYPE`.
 fn has_doctype(mut rest: &str) -> bool {
     loop {
@@ -171,6 +231,7 @@ pub fn check(text: &str, is_document: bool) -> SqlResult<()> {
     watchdog::reserve(TREE_FACTOR * text.len());
     watchdog::progress(text.len());
     check_attributes(text)?;
+    check_entities(text).map_err(invalid)?;
     let (_, body) = Declaration::split(text.trim_start_matches('\u{feff}'))
         .ok_or_else(|| invalid("The XML declaration is malformed.".into()))?;
     // A second declaration must not pass for the first.
@@ -327,11 +388,14 @@ pub fn select(path: &str, text: &str, namespaces: &[[&str; 2]]) -> SqlResult<Vec
     }
     watchdog::reserve(TREE_FACTOR * text.len());
     watchdog::progress(text.len());
+    let invalid = |detail: String| {
+        SqlError::new(SqlState::INVALID_XML_DOCUMENT, "could not parse XML document")
+            .with_detail(detail)
+    };
+    check_entities(text).map_err(invalid)?;
     stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, move || {
-        let mut document = parser(true).parse(Declaration::of(text).1).map_err(|error| {
-            SqlError::new(SqlState::INVALID_XML_DOCUMENT, "could not parse XML document")
-                .with_detail(error.to_string())
-        })?;
+        let parsed = parser(true).parse(Declaration::of(text).1);
+        let mut document = parsed.map_err(|error| invalid(error.to_string()))?;
         document.prepare_xpath();
         Ok(texts_of(xpath::find(path, &document, namespaces)?, &document))
     })
@@ -361,6 +425,24 @@ mod tests {
         let text = format!("<!DOCTYPE a [<!ENTITY e SYSTEM \"{file}\">]><a>&e;</a>");
         let found = select("string(/a)", &text, &[]).unwrap_or_default();
         assert!(!found.concat().contains("package"), "{found:?}");
+    }
+
+    #[test]
+    fn entities_without_text_and_many_entities_are_bounded() {
+        for ampersand in ["&", "&#38;"] {
+            let value = |n: u32| format!("{ampersand}e{};", n - 1).repeat(10);
+            let document = |last: u32| {
+                let all = (1..=last).map(|n| format!("<!ENTITY e{n} '{}'>", value(n)));
+                format!("<!DOCTYPE a [<!ENTITY e0 ''>{}]><a>&e{last};</a>", String::from_iter(all))
+            };
+            assert!(check(&document(3), true).is_ok());
+            assert!(check(&document(20), true).is_err());
+            assert!(select("/a", &document(20), &[]).is_err());
+        }
+        let declared = String::from_iter((0..50_000).map(|n| format!("<!ENTITY e{n} 'x'>")));
+        let used = String::from_iter((0..50_000).map(|n| format!("&e{n};")));
+        assert!(check(&format!("<!DOCTYPE a [{declared}]><a>&e1;</a>"), true).is_ok());
+        assert!(check(&format!("<!DOCTYPE a [{declared}]><a>{used}</a>"), true).is_err());
     }
 
     #[test]
