@@ -91,7 +91,7 @@ pub fn is_job_due(
         _ => return Err(wrong()),
     };
     let cron = parsed(&line).map_err(|_| wrong())?;
-    let offset = || (zone.offset_at(until.cast_signed() * SECOND) / SECOND) as i32;
+    let offset = || zone.offset_at(until.cast_signed() * SECOND) as i32;
     Ok(match zone.name().parse::<Tz>() {
         Ok(zone) => is_due_in(&cron, (since, until), &zone),
         Err(_) => {
