@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::LEXEME_BYTES_MAX;
 use super::accents::unaccented;
 use super::language::Language;
 
@@ -95,6 +96,8 @@ impl Dictionary {
         };
         match self {
             _ if stop.is_some_and(|of| of.stop_words().contains(&*lower)) => Verdict::StopWord,
+            // A stemmer's time grows with the square of the length, and nothing stops it.
+            Self::Snowball { .. } if word.len() > LEXEME_BYTES_MAX => Verdict::Lexeme(lower),
             Self::Snowball { language, .. } => Verdict::Lexeme(language.stem(&lower)),
             Self::Simple { accepts: true, .. } => Verdict::Lexeme(lower),
             _ => Verdict::Unknown,
