@@ -8,7 +8,7 @@ use quorate_planner::catalog::tables::recorded::ReplicaIdentity;
 use quorate_planner::catalog::{CatalogSnapshot, ColumnId, IndexDef, IndexId, TableDef};
 use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::infoschema::sent_columns;
-use quorate_planner::keyenc::Datum;
+use quorate_planner::keyenc::{Datum, drops_blanks, is_lossy};
 use quorate_planner::row::{Decoding, RowLayout};
 use quorate_planner::stored_rows::filter::RowFilter;
 
@@ -50,6 +50,13 @@ pub(super) struct Publishing<'a> {
 pub(super) fn other_keys(table: &TableDef) -> impl Iterator<Item = &IndexDef> {
     let others = table.indexes.iter().filter(|index| index.id != IndexId::PRIMARY);
     others.filter(|index| index.unique && index.has_entries())
+}
+
+/// Whether an update can change the primary key to an equal one, such as 1.5 to 1.50.
+fn has_lossy_key(table: &TableDef) -> bool {
+    let key = table.indexes.iter().filter(|index| index.id == IndexId::PRIMARY);
+    let mut columns = key.flat_map(|index| &index.columns).filter_map(|of| table.column(of.column));
+    columns.any(|column| is_lossy(column.ty) || drops_blanks(column.ty))
 }
 
 impl<'a> Publishing<'a> {
@@ -111,6 +118,7 @@ impl<'a> Publishing<'a> {
         };
         !self.lacks_identity()
             && Operation::OF_ROWS.iter().all(|operation| self.has(*operation))
+            && !has_lossy_key(&self.table)
             && is_by_key(&self.table)
             && is_by_key(&self.shown_as())
             && other_keys(&self.table).next().is_none()
