@@ -358,3 +358,28 @@ async fn a_truncation_leaves_no_local_row_without_its_parent() {
     run(&here, "DELETE FROM notes WHERE id = 100").await;
     wait_until_equal((&source, "TABLE t"), (&here, "t")).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_is_found_by_the_values_that_its_columns_have_rounded() {
+    let _permit = permit::busy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let [source, here] = [connect(&postgres.url()).await, connect(demo.url()).await];
+    let exact = "CREATE TABLE keyed (at timestamptz PRIMARY KEY, n int, o oidvector);
+        CREATE TABLE whole (a numeric, n int); ALTER TABLE whole REPLICA IDENTITY FULL;
+        INSERT INTO keyed VALUES ('2020-01-01 00:00:00.2', 0, '1 2'),
+            ('2021-01-01 00:00:00.2', 1, '3');
+        INSERT INTO whole VALUES (1.5, 0), (2, 1); CREATE PUBLICATION p FOR TABLE keyed, whole";
+    run(&source, exact).await;
+    let rounded = "CREATE TABLE keyed (at timestamptz(0) PRIMARY KEY, n int, o oidvector);
+        CREATE TABLE whole (a numeric(10, 2), n int)";
+    run(&here, rounded).await;
+    let url = postgres.url();
+    run(&here, &format!("CREATE SUBSCRIPTION s CONNECTION '{url}' PUBLICATION p")).await;
+    wait_for(&here, "following").await;
+    run(&source, "DELETE FROM keyed WHERE n = 1; UPDATE keyed SET n = 2").await;
+    run(&source, "DELETE FROM whole WHERE n = 1; UPDATE whole SET n = 2").await;
+    wait_until_equal((&source, "SELECT a::numeric(10, 2), n FROM whole"), (&here, "whole")).await;
+    assert_eq!(text(&here, "SELECT string_agg(n::text, ' ') FROM keyed").await, "2");
+    assert_eq!(shown(&here, "missing_rows").await, "0");
+}

@@ -6,6 +6,7 @@ use quorate_planner::catalog::listed::publications::Identity;
 use quorate_planner::catalog::{CatalogSnapshot, ColumnDef, IndexDef, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::names::QualifiedName;
+use quorate_planner::types::PgType;
 use quorate_planner::types::array::element_of;
 
 use super::messages::{Cell, Relation, violation};
@@ -38,7 +39,8 @@ pub struct Write {
 pub(super) struct Column {
     /// The name in SQL.
     pub name: String,
-    /// The local type without a length, so that the assignment checks that.
+    /// The local type without a length, so that the assignment checks that. A precision stays,
+    /// because a row is found by its rounded values.
     pub cast: String,
     /// Whether it is the first column of an index.
     pub is_indexed: bool,
@@ -98,6 +100,10 @@ pub fn copy_statement(name: &QualifiedName, columns: &[String]) -> SqlResult<Str
 fn cast_of(catalog: &CatalogSnapshot, column: &ColumnDef) -> String {
     let element = element_of(column.ty);
     let base = element.unwrap_or(column.ty);
+    let rounds = matches!(base, PgType::Numeric(Some(_)) | PgType::Wide(..) | PgType::Rounded(..));
+    if rounds || matches!(column.ty, PgType::Array(of) if of.is_vector()) {
+        return column.ty.to_string();
+    }
     let defined = ObjectId::of_oid(base.oid()).and_then(|id| catalog.name_by_id(id));
     let name = defined.map_or_else(|| identifier(base.typname()), quoted);
     if element.is_some() { name + "[]" } else { name }
