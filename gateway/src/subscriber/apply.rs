@@ -145,7 +145,7 @@ impl Applying<'_> {
             self.open().await?;
             let table = write.table.dotted();
             let rows = write.rows as u64;
-            let is_insert = write.sql.starts_with("COPY");
+            let is_insert = ["COPY", "INSERT"].iter().any(|word| write.sql.starts_with(word));
             let changed = self.session.write(write).await;
             let changed =
                 changed.map_err(|error| error.in_context(format!("table \"{table}\"")))?;

@@ -163,6 +163,26 @@ fn shop(demo: &Demo) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_fires_only_row_triggers() {
+    let _permit = permit::busy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let [source, here] = subscribed(&postgres, &demo).await;
+    let triggers = "CREATE TABLE fired (n serial, what text);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            INSERT INTO fired (what) VALUES (TG_LEVEL || ' ' || TG_OP); RETURN NULL; END $$;
+        CREATE TRIGGER whole AFTER INSERT OR UPDATE OR DELETE ON t EXECUTE FUNCTION note();
+        CREATE TRIGGER of_id AFTER INSERT OR UPDATE OF id ON t FOR ROW EXECUTE FUNCTION note();
+        ALTER TABLE t ENABLE ALWAYS TRIGGER whole, ENABLE ALWAYS TRIGGER of_id";
+    run(&here, triggers).await;
+    run(&source, "INSERT INTO t VALUES (1, 'a'), (2, NULL); DELETE FROM t WHERE id = 2").await;
+    run(&source, "UPDATE t SET v = 'b'").await;
+    wait_until_equal((&source, "TABLE t"), (&here, "t")).await;
+    let fired = text(&here, "SELECT string_agg(what, ', ' ORDER BY n) FROM fired").await;
+    assert_eq!(fired, "ROW INSERT, ROW INSERT, ROW UPDATE");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failing_row_stops_the_subscription_until_it_is_skipped_or_repaired() {
     let _permit = permit::busy().await;
     let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };

@@ -238,8 +238,21 @@ impl Table {
         let mut data = Vec::new();
         rows.iter().try_for_each(|row| put_line(row, &mut data))?;
         let names = Vec::from_iter(self.columns.iter().map(|column| column.name.clone()));
-        let sql = copy_statement(&self.name, &names)?;
-        let input = Input::Rows(data.into());
+        let mut sql = copy_statement(&self.name, &names)?;
+        let mut input = Input::Rows(data.into());
+        // A `COPY` would fire the statement triggers, as that of the first copy does.
+        if self.has_triggers {
+            let mut values = Values::default();
+            let given = Vec::from_iter((0..names.len()).map(|at| values.add(self, at, rows)));
+            sql = format!(
+                "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {}",
+                quoted(&self.name),
+                name_list(&names),
+                given.join(", "),
+                values.sql()
+            );
+            input = Input::Parameters(values.0);
+        }
         Ok(Write { table: self.name.clone(), sql, input, rows: rows.len() })
     }
 
@@ -293,8 +306,9 @@ impl Table {
             Some(new) => {
                 let sent = (0..self.columns.len()).filter(|at| new[0][*at] != Cell::Unchanged);
                 let keeps = |at: &usize| old.iter().zip(new).all(|(old, new)| old[*at] == new[*at]);
+                // A trigger for `UPDATE OF` a column fires whenever that column is sent.
                 let (kept, set): (Vec<_>, Vec<_>) =
-                    sent.partition(|at| key.contains(at) && keeps(at));
+                    sent.partition(|at| !self.has_triggers && key.contains(at) && keeps(at));
                 let assign = |at| format!("{} = {}", name(at), values.add(self, at, new));
                 let set =
                     Vec::from_iter(if set.is_empty() { kept } else { set }.into_iter().map(assign));

@@ -124,7 +124,12 @@ impl Binder<'_> {
             })?;
         let is_read = self.through_views(&mut modify, &target, first)?;
         self.with_policies(&mut modify, target.role_of(), is_read)?;
-        Ok((self.with_triggers(modify)?, outputs))
+        let mut modify = self.with_triggers(modify)?;
+        // As in PostgreSQL, a replicated change fires only row triggers.
+        if self.purpose.replicates {
+            modify.triggers.clear();
+        }
+        Ok((modify, outputs))
     }
 
     /// The relation that a command writes to. A view comes with its rows.
