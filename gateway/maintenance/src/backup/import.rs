@@ -72,6 +72,23 @@ fn renumbered((table, id): (&TableBackup, ObjectId)) -> TableDef {
     TableDef { id: id.unmarked(), storage_id: id, ..table.definition.clone().untrained() }
 }
 
+/// Points the values that name a table which is not restored at the table that has its name now.
+/// In the backup's own cluster, those of a table that still exists stay.
+fn add_namesakes(
+    renumbering: &mut Renumbering,
+    saved: &[TableDef],
+    (target, is_origin): (&CatalogSnapshot, bool),
+) {
+    for old in saved {
+        let Some(new) = target.table(&old.name) else { continue };
+        let is_own = is_origin
+            && (target.table_by_id(old.id).is_some() || saved.iter().any(|of| of.id == new.id));
+        if !is_own {
+            renumbering.objects.entry(old.id).or_insert(new.id);
+        }
+    }
+}
+
 /// Lets the upgrade bind a materialized view anew if it may read relations that are not restored
 /// with it. Otherwise it would not follow their columns.
 fn unbind_queries(saved: &[TableBackup], tables: &mut [TableDef], is_selection: bool) {
@@ -160,10 +177,11 @@ impl Restores {
         let ids = tables.iter().zip(&definitions).map(|(old, new)| (old.definition.id, new.id));
         renumbering.objects.extend(ids);
         let next = ObjectId(first).unmarked().0 + count.max(1);
-        let (others, renumbering) =
+        let (others, mut renumbering) =
             others.copied_into(&catalog, next, renumbering, &mut definitions)?;
         sharding::rejoin(&catalog, &mut definitions)?;
         unbind_queries(&tables, &mut definitions, matches!(wanted, Restored::Tables(_)));
+        add_namesakes(&mut renumbering, &saved, (&*target, is_origin));
         let oids = Arc::new(renumbering.oids(tables.iter().map(|table| &table.definition)));
         warnings.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);

@@ -442,3 +442,20 @@ async fn the_oid_of_a_dropped_table_does_not_become_that_of_a_copy() {
         assert_eq!(to.ok(counts).await, ["3|2"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_rows_name_the_roles_and_tables_that_are_not_restored_with_them() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE ROLE boss; CREATE ROLE intern; CREATE TABLE orders (id int);
+        CREATE TABLE may (who regrole, what regclass);
+        INSERT INTO may VALUES ('boss', 'orders'::regclass)")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    from.ok("DROP TABLE orders, may").await;
+    to.ok("CREATE ROLE intern; CREATE ROLE boss; CREATE TABLE other (id int)").await;
+    for here in [&from, &to] {
+        here.ok(&format!("RESTORE TABLE orders FROM {url}")).await;
+        here.ok(&format!("RESTORE TABLE may FROM {url}")).await;
+        assert_eq!(here.ok("SELECT concat_ws(' ', who, what) FROM may").await, ["boss orders"]);
+    }
+}

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
+use quorate_types::relations::Named;
+use quorate_types::{PgType, Reg, RowType};
 
 use super::copies::{Definitions, SequenceBackup};
 use crate::expressions::{may_contain, mentions};
@@ -39,6 +41,12 @@ pub fn moved_to(name: &mut QualifiedName, (from, to): (Option<&str>, Option<&str
     }
     *name = name.with_database(to);
     true
+}
+
+/// Whether the values of a type name roles, or their elements or fields do.
+fn names_roles(ty: PgType) -> bool {
+    Named::of(ty) == Some(Named::Object(Reg::Role))
+        || RowType::within(ty).is_some_and(|row| row.types().any(names_roles))
 }
 
 impl Definitions {
@@ -144,9 +152,12 @@ impl Definitions {
                 .filter(|(part, _)| *part != Part::Membership)
                 .map(|(_, role)| role),
         );
-        // The owners of large objects stand in rows, so any role may be one.
-        let has_large_objects = tables.iter().any(|table| table.name.schema() == LARGE_OBJECTS);
-        self.roles.retain(|role| has_large_objects || named.contains(&role.id));
+        // Rows may name any role: as a `regrole`, or as the owner of a large object.
+        let stand_in_rows = tables.iter().any(|table| {
+            table.name.schema() == LARGE_OBJECTS
+                || table.columns.iter().any(|column| names_roles(column.ty))
+        });
+        self.roles.retain(|role| stand_in_rows || named.contains(&role.id));
         self.disarm_roles();
         self.system = SystemSettings::default();
     }
