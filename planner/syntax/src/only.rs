@@ -33,13 +33,13 @@ impl ast::VisitorMut for Mark {
     }
 }
 
-/// Marks the tables of a statement that follow `ONLY` in its tokens.
-pub(crate) fn mark(statement: &mut ast::Statement, tokens: &[TokenWithSpan]) {
+/// Marks the tables of a statement or an expression that follow `ONLY` in its tokens.
+pub(crate) fn mark(tree: &mut impl ast::VisitMut, tokens: &[TokenWithSpan]) {
     let places = (0..tokens.len()).filter(|at| is_word(tokens.get(*at), "only"));
     let name = |at: usize| tokens[at + 1..].iter().find(|token| token.token != Token::LParen);
     let starts: Vec<Location> = places.filter_map(name).map(|name| name.span.start).collect();
     if !starts.is_empty() {
-        let _ = walk::visit_mut(statement, &mut Mark(starts));
+        let _ = walk::visit_mut(tree, &mut Mark(starts));
     }
 }
 

@@ -133,9 +133,11 @@ pub fn writes(statement: &ast::Statement) -> bool {
 /// # Errors
 /// As [`tree`].
 pub fn expression(sql: &str) -> SqlResult<ast::Expr> {
-    let mut expr = parse(&tokens_of(sql)?, sql, |parser| parser.parse_expr())
+    let tokens = tokens_of(sql)?;
+    let mut expr = parse(&tokens, sql, |parser| parser.parse_expr())
         .map_err(|error| grammar::refusal_if_valid(error, &format!("SELECT ({sql}\n)")))?;
     chains::balance(&mut expr);
     regroup_all(&mut expr);
+    only::mark(&mut expr, &tokens);
     Ok(expr)
 }
