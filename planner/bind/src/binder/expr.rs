@@ -294,7 +294,12 @@ impl Binder<'_> {
                     name.push(folded(part));
                     steps = rest;
                 }
-                self.named_value(&name)?
+                let named = self.named_value(&name)?;
+                // A definition stores what the name means. A longer one is its own node by then.
+                if name.len() == 1 {
+                    self.note_expr(root, &named);
+                }
+                named
             }
             _ => self.expr(root)?,
         };

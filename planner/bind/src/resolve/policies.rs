@@ -8,7 +8,7 @@ use quorate_catalog::views::{Reads, Uses};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::{tree, walk};
 use quorate_types::error::SqlResult;
-use sqlparser::ast::{self, Expr, SetExpr, VisitorMut};
+use sqlparser::ast::{self, AccessExpr, Expr, SetExpr, VisitorMut};
 
 use super::{Resolver, cannot_be_stored};
 
@@ -40,6 +40,15 @@ impl VisitorMut for Unqualified {
             && let [_, column] = &parts[..]
         {
             *expr = Expr::Identifier(column.clone());
+        }
+        // `t.a[1]` is parsed as two steps from `t`.
+        if let (0, Expr::CompoundFieldAccess { root, access_chain }) = (self.depth, expr)
+            && matches!(**root, Expr::Identifier(_))
+            && let [AccessExpr::Dot(column @ Expr::Identifier(_)), AccessExpr::Subscript(_), ..] =
+                &access_chain[..]
+        {
+            **root = column.clone();
+            access_chain.remove(0);
         }
         ControlFlow::Continue(())
     }

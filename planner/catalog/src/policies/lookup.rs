@@ -7,7 +7,7 @@ use quorate_syntax::names::folded;
 use quorate_syntax::{objects, walk};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
-use sqlparser::ast::{Expr, Ident};
+use sqlparser::ast::{AccessExpr, Expr, Ident};
 
 use super::{PolicyCommand, PolicyDef};
 use crate::expressions::{parse, printed};
@@ -44,10 +44,21 @@ impl PolicyDef {
         for sql in self.using.iter_mut().chain(&mut self.check) {
             let Ok(mut expr) = parse(sql) else { continue };
             let _ = walk::expressions_mut(&mut expr, |part| {
-                if let Expr::CompoundIdentifier(parts) = part
-                    && folded(&parts[0]) == from
+                let qualifier = match part {
+                    Expr::CompoundIdentifier(parts) => parts.first_mut(),
+                    // `t.a[1]` is parsed as two steps from `t`.
+                    Expr::CompoundFieldAccess { root, access_chain } => {
+                        match (&mut **root, access_chain.first()) {
+                            (Expr::Identifier(first), Some(AccessExpr::Dot(_))) => Some(first),
+                            _ => None,
+                        }
+                    }
+                    _ => None,
+                };
+                if let Some(qualifier) = qualifier
+                    && folded(qualifier) == from
                 {
-                    parts[0] = Ident::with_quote('"', to);
+                    *qualifier = Ident::with_quote('"', to);
                 }
                 ControlFlow::<()>::Continue(())
             });
