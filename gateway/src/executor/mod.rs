@@ -101,6 +101,8 @@ use crate::monitor::cancel::Registration;
 pub struct Situation {
     /// The statement is one of several in a query text, which together form a transaction.
     pub in_list: bool,
+    /// More statements of a pipeline may follow, which then share the statement's transaction.
+    pub may_be_followed: bool,
     /// The statement is an element of a `CREATE SCHEMA`, which fires the event triggers for all.
     pub is_element: bool,
     /// The statement is an autocommit statement that is retried after a conflict.

@@ -233,8 +233,9 @@ impl Connection {
             }
         }
         self.session.is_before_sync = is_extended && self.wire.unread().first() == Some(&b'S');
+        self.session.may_be_followed = is_extended && !self.wire.is_sync_next();
         let result = self.session.execute(request, &mut self.wire).await;
-        self.session.is_before_sync = false;
+        (self.session.is_before_sync, self.session.may_be_followed) = (false, false);
         self.skipping_to_sync = is_extended && matches!(result, Err(Failure::Sql(_)));
         Ok(result)
     }

@@ -128,6 +128,11 @@ impl Wire {
         if self.encoding.is_none() { &self.input } else { &[] }
     }
 
+    /// Whether the next message has arrived and is a `Sync`.
+    pub fn is_sync_next(&self) -> bool {
+        self.input.first() == Some(&b'S')
+    }
+
     /// Drops so many bytes of [`Self::unread`].
     pub fn skip(&mut self, bytes: usize) {
         bytes::Buf::advance(&mut self.input, bytes);

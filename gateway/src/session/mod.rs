@@ -132,6 +132,8 @@ pub struct Session {
     is_tentative: bool,
     /// The message after the present one is a `Sync`.
     pub(crate) is_before_sync: bool,
+    /// The client may send more statements before its `Sync`.
+    pub(crate) may_be_followed: bool,
     trace: Option<Box<spans::Trace>>,
     /// Counts only for a superuser.
     pass: queue::Pass,
@@ -163,6 +165,7 @@ impl Session {
             keeps_deadline: false,
             is_tentative: false,
             is_before_sync: false,
+            may_be_followed: false,
             trace: None,
             pass: queue::Pass::default(),
         }
@@ -452,7 +455,7 @@ impl Session {
             held: _, replay: _, block: _,
             // These describe the running message.
             can_repeat: _, retried_since: _, is_text: _, in_list: _, keeps_deadline: _,
-            is_tentative: _, is_before_sync: _, trace: _,
+            is_tentative: _, is_before_sync: _, may_be_followed: _, trace: _,
             // These belong to the connection.
             cancelled: _, stopping: _, pass: _,
         } = self;
@@ -542,6 +545,7 @@ impl Session {
         let asked_at = self.retried_since.take().filter(|_| self.can_repeat);
         let situation = Situation {
             in_list: self.in_list,
+            may_be_followed: self.may_be_followed,
             is_element: false,
             can_repeat: self.can_repeat,
             had_conflict: asked_at.is_some(),

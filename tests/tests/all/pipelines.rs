@@ -216,3 +216,28 @@ async fn a_second_run_starts_with_the_same_currval() {
     let answers = client.pipeline(&[(NUMBERED, 101, 0), (NUMBERED, 102, 200_000)]).await;
     assert!(answers[1].contains("x0277"), "{}", answers[1]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_pipeline_undoes_its_first_schema_change() {
+    let _permit = permit::busy().await;
+    let (cluster, node) = cluster().await;
+    let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
+    client.run("INSERT INTO lines VALUES (1, 2, 3)").await;
+    let before = client.pipeline(&[SUMS]).await;
+    for change in ["TRUNCATE lines", "DROP TABLE lines", "ALTER TABLE lines DROP code"] {
+        let mut all = BytesMut::new();
+        for text in [change, "INSERT INTO stock VALUES (100, 500)"] {
+            all.put(message(b'P', |body| {
+                put_cstr(body, "");
+                put_cstr(body, text);
+                body.put_i16(0);
+            }));
+            all.put(message(b'B', |body| body.put_slice(&[0; 8])));
+            all.put(message(b'E', |body| body.put_slice(&[0; 5])));
+        }
+        client.0.send(&all).await.expect("it is sent");
+        let answers = client.pipeline(&[]).await;
+        assert_eq!(answers.last().map(String::as_str), Some("E23514"), "{change}");
+        assert_eq!(client.pipeline(&[SUMS]).await, before, "{change}");
+    }
+}

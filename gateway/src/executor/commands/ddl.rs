@@ -23,6 +23,7 @@ use quorate_replication::slots::Claim;
 use quorate_services::jobs;
 use quorate_services::schema::in_block::Block;
 use quorate_services::schema::password;
+use quorate_services::schema::step_locks::is_online;
 
 use crate::executor::Executor;
 use crate::executor::Situation;
@@ -60,6 +61,10 @@ impl Executor {
             else {
                 return Err(SqlError::internal("a schema change that is not prepared"));
             };
+            if self.situation.may_be_followed && !self.commits_by_itself(op).await? {
+                // A failure later in the pipeline must undo the change.
+                self.situation.in_list = true;
+            }
             let text = &prepared.statement.text;
             if !self.lock_for(op, Origin::Written, &settled.objects, text).await? {
                 let triggers = self.event_triggers(op);
@@ -69,6 +74,16 @@ impl Executor {
                 };
             }
         }
+    }
+
+    /// Whether a schema change is a transaction of its own even at the start of a pipeline: it
+    /// cannot run in a block, or only so lets writers go on.
+    async fn commits_by_itself(&self, op: &DdlOp) -> Result<bool, SqlError> {
+        if matches!(op, DdlOp::Database(_)) || is_online(op) {
+            return Ok(true);
+        }
+        let catalog = self.txn.catalog();
+        Ok(self.gateway.schema.bucket_change(op, &catalog).await?.is_some())
     }
 
     /// Runs a schema change that has its locks, and releases them unless a transaction is open.
