@@ -124,6 +124,25 @@ async fn the_holder_of_a_lock_sees_what_the_previous_one_wrote() {
 
 /// R7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_handler_of_a_duplicate_key_finds_its_row() {
+    let database = Database::alone().await;
+    let (one, other) = sessions(&database).await;
+    let schema = "CREATE TABLE hits (k int PRIMARY KEY, n int); \
+        CREATE FUNCTION hit() RETURNS void LANGUAGE plpgsql AS $$ BEGIN \
+        INSERT INTO hits VALUES (1, 1); \
+        EXCEPTION WHEN unique_violation THEN UPDATE hits SET n = n + 1 WHERE k = 1; END $$";
+    text(&one, schema).await;
+    text(&one, "BEGIN; SELECT count(*) FROM hits WHERE k = 0").await;
+    // The write lies beyond the snapshot's uncertainty window.
+    text(&other, "SELECT pg_sleep(0.3)").await;
+    text(&other, "SELECT hit()").await;
+    text(&one, "SELECT hit()").await;
+    text(&one, "COMMIT").await;
+    assert_eq!(text(&one, "SELECT n FROM hits").await, "2");
+}
+
+/// R7
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trigger_sees_what_the_previous_holder_of_its_row_wrote() {
     let database = Database::alone().await;
     let (one, other) = sessions(&database).await;

@@ -138,6 +138,8 @@ impl Txn {
             if let Some((key, _)) = locked.seen.iter().find(is_duplicate)
                 && addition == Addition::Insert
             {
+                // The error reveals a row that the snapshot lacks. Later reads must find it (R7).
+                self.note_grant();
                 return Err(errors::already_exists(&self.kv, key));
             }
             Box::pin(self.overtaken(locked.newest, change, waited)).await?;
