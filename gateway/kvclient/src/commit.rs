@@ -561,8 +561,12 @@ impl KvClient {
     }
 
     /// Resolves a blocking lock and returns its verdict; `None` while it is undecided.
-    async fn verdict_of(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
-        let txn = TxnMeta::from_pb(lock.txn.as_ref()?)?;
+    async fn verdict_of(
+        self: &Arc<Self>,
+        lock: &pb::Locked,
+        wait: bool,
+    ) -> Result<Option<Verdict>, pb::DiskFull> {
+        let Some(txn) = lock.txn.as_ref().and_then(TxnMeta::from_pb) else { return Ok(None) };
         let machine = match lock.is_reservation {
             true => Recovery::of_reservation(txn, lock.key.clone()),
             false => Recovery::new(txn, lock.key.clone(), wait),
@@ -575,8 +579,9 @@ impl KvClient {
         if verdict.is_some() {
             self.commits.recoveries.fetch_add(1, Ordering::Relaxed);
         }
+        let full_disk = driver.machine.full_disk().filter(|_| verdict.is_none());
         driver.leave();
-        verdict
+        full_disk.map_or(Ok(verdict), Err)
     }
 
     /// Recovers the transactions that dead coordinators left in a range led here, several at a
@@ -610,7 +615,7 @@ impl KvClient {
     ) -> Option<Verdict> {
         let started = self.clock().monotonic();
         loop {
-            let verdict = self.verdict_of(lock, wait).await;
+            let verdict = self.verdict_of(lock, wait).await.ok()?;
             let waited = self.clock().monotonic() - started;
             if wait || verdict.is_some() || waited > DECIDING_GRACE {
                 return verdict;
@@ -623,7 +628,13 @@ impl KvClient {
     /// look, because it may stay for long, and its record may go at any time.
     pub(super) async fn clear_lock(self: &Arc<Self>, lock: &pb::Locked) -> Result<(), SqlError> {
         let started = self.clock().monotonic();
-        while Box::pin(self.verdict_of(lock, true)).await.is_none() {
+        let full = |full| {
+            errors::disk_full(&full).with_hint(
+                "A prepared transaction has committed this row, and waits for room to write it. \
+                 Add space, or drop or truncate tables.",
+            )
+        };
+        while Box::pin(self.verdict_of(lock, true)).await.map_err(full)?.is_none() {
             // With a bad clock no request is sent, so the caller would retry without a pause.
             errors::check_own_clock(self.clock())?;
             runtime::pause(DECIDING_POLL_INTERVAL).await;

@@ -72,6 +72,7 @@ pub struct Recovery {
     keys: Vec<Bytes>,
     reported: bool,
     rerouted_at: Option<Duration>,
+    full_disk: Option<pb::DiskFull>,
 }
 
 impl Recovery {
@@ -90,7 +91,13 @@ impl Recovery {
             keys: Vec::new(),
             reported: false,
             rerouted_at: None,
+            full_disk: None,
         }
+    }
+
+    /// The disk that had no room for a resolve (rule S10).
+    pub fn full_disk(&self) -> Option<pb::DiskFull> {
+        self.full_disk
     }
 
     /// For a reservation: its transaction is aborted if it stays undecided
@@ -113,6 +120,7 @@ impl Recovery {
             keys,
             reported: true,
             rerouted_at: None,
+            full_disk: None,
         }
     }
 
@@ -326,6 +334,9 @@ impl Recovery {
         error: &pb::RangeError,
         out: &mut Vec<Action>,
     ) {
+        if let Some(pb::range_error::Kind::DiskFull(full)) = &error.kind {
+            self.full_disk = Some(*full);
+        }
         match (repeat_after(error), self.calls.get(call)) {
             // Retry at once, since the error carried a better route; but not repeatedly.
             (Some(Repeat::Route), Some(Work::Resolve(keys, _)))

@@ -25,7 +25,7 @@ use quorate_planner::catalog::{
     CatalogSnapshot, IndexId, KeptPlacement, Link, ObjectId, TableDef, version_key,
 };
 use quorate_planner::ddl::Step;
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{
     KvTxn as _, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp,
 };
@@ -266,7 +266,11 @@ impl SchemaChanger {
         while let Some(span) = left {
             let request =
                 ScanRequest { rows_max: Some(rows_max as u64 + 1), ..ScanRequest::all(span) };
-            let page = txn.scan(request).await?;
+            let page = match txn.scan(request).await {
+                // The rows of a prepared transaction are too many for the disk.
+                Err(error) if error.sqlstate == SqlState::DISK_FULL => return Ok(true),
+                page => page?,
+            };
             rows += page.rows.len();
             bytes += page.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             if rows > rows_max || bytes > DELETED_BYTES_MAX {

@@ -119,6 +119,7 @@ async fn the_values_of_prepared_locks_need_room_too() {
     let prepare = pb::PrepareRequest {
         txn: Some(meta(11, "e", bench.now())),
         writes: vec![pb::Write { value: vec![7; 4 << 20].into(), ..put("e", bench.now()) }],
+        record: pb::RecordKind::Preparing.into(),
         is_pushable: true,
         ..Default::default()
     };
