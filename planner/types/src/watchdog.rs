@@ -169,6 +169,13 @@ pub fn reports() -> Reports {
     Reports { due: DUE.get(), announced: ANNOUNCED.get() }
 }
 
+/// Stops watched work before a step that is too slow and could not be interrupted.
+pub fn refuse(error: SqlError) {
+    if WATCH.with_borrow(Option::is_some) && !std::thread::panicking() {
+        resume_unwind(Box::new(Stopped(error)));
+    }
+}
+
 /// Checks at once, before a step that is known to be slow.
 pub fn check_now() {
     check(0);

@@ -7,6 +7,7 @@ mod ascii;
 mod bytewise;
 mod case;
 mod derived;
+mod marks;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -223,6 +224,7 @@ impl Entry {
             return watchdog::progress(text.len());
         }
         watchdog::reserve(text.len().saturating_mul(BUFFERED_PER_BYTE));
+        marks::check(text);
         let Ok(()) = collator.write_sort_key_utf8_to(text, &mut WatchedKey(key));
     }
 
@@ -321,7 +323,11 @@ impl Collated {
         let entry @ Entry { collation, collator, .. } = self.entry();
         let [left, right] = [left, right].map(|text| entry.significant(text));
         watchdog::progress(left.len() + right.len());
-        let order = collator.as_ref().map(|collator| collator.compare_utf8(&left, &right));
+        let order = collator.as_ref().map(|collator| {
+            marks::check(&left);
+            marks::check(&right);
+            collator.compare_utf8(&left, &right)
+        });
         let order = order.unwrap_or(Ordering::Equal);
         if collation.is_deterministic { order.then_with(|| left.cmp(&right)) } else { order }
     }
