@@ -224,9 +224,9 @@ async fn a_failed_pipeline_undoes_its_first_schema_change() {
     let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
     client.run("INSERT INTO lines VALUES (1, 2, 3)").await;
     let before = client.pipeline(&[SUMS]).await;
-    for change in ["TRUNCATE lines", "DROP TABLE lines", "ALTER TABLE lines DROP code"] {
+    let mut run = async |texts: &[&str]| {
         let mut all = BytesMut::new();
-        for text in [change, "INSERT INTO stock VALUES (100, 500)"] {
+        for text in texts {
             all.put(message(b'P', |body| {
                 put_cstr(body, "");
                 put_cstr(body, text);
@@ -236,8 +236,14 @@ async fn a_failed_pipeline_undoes_its_first_schema_change() {
             all.put(message(b'E', |body| body.put_slice(&[0; 5])));
         }
         client.0.send(&all).await.expect("it is sent");
-        let answers = client.pipeline(&[]).await;
+        (client.pipeline(&[]).await, client.pipeline(&[SUMS]).await)
+    };
+    for change in ["TRUNCATE lines", "DROP TABLE lines", "ALTER TABLE lines DROP code"] {
+        let (answers, sums) = run(&[change, "INSERT INTO stock VALUES (100, 500)"]).await;
         assert_eq!(answers.last().map(String::as_str), Some("E23514"), "{change}");
-        assert_eq!(client.pipeline(&[SUMS]).await, before, "{change}");
+        assert_eq!(sums, before, "{change}");
     }
+    let new = "CREATE TABLE new (n int PRIMARY KEY)";
+    let (answers, _) = run(&[new, "ALTER TABLE new SPLIT AT VALUES (5)", "TABLE new"]).await;
+    assert!(answers.iter().all(|answer| !answer.starts_with('E')), "{answers:?}");
 }

@@ -64,6 +64,10 @@ impl Executor {
             if self.situation.may_be_followed && !self.commits_by_itself(op).await? {
                 // A failure later in the pipeline must undo the change.
                 self.situation.in_list = true;
+                if self.txn.is_idle() {
+                    self.begin_implicit();
+                    self.txn.note_leading_change(true);
+                }
             }
             let text = &prepared.statement.text;
             if !self.lock_for(op, Origin::Written, &settled.objects, text).await? {

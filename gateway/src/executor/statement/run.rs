@@ -68,7 +68,7 @@ impl Executor {
         let Some(described) = &prepared.plan else {
             // Boxed like all rare paths, to keep this future small: it is moved for every
             // statement.
-            let ended = Box::pin(self.command(prepared)).await;
+            let ended = Box::pin(self.command_in_pipeline(prepared)).await;
             self.client.audit_command(&self.settings, statement, ended.as_ref().err());
             self.txn.locks.released().await;
             return ended;
@@ -77,6 +77,7 @@ impl Executor {
         if matches!(self.txn.state, State::Idle) {
             self.begin_implicit();
         }
+        self.txn.note_leading_change(false);
         self.txn.apply_as_of(&self.settings, statement)?;
         let mut params = match &prepared.args {
             Some(args) => Box::pin(self.argument_values(prepared, args)).await?,
@@ -94,6 +95,26 @@ impl Executor {
             Box::pin(self.gateway.analyzer.load()).await;
         }
         self.execute_here_or_at_leader(prepared, &plan, params).await
+    }
+
+    /// Runs a command. If it cannot share a transaction with the schema changes that lead its
+    /// pipeline, those commit first.
+    async fn command_in_pipeline(
+        &mut self,
+        prepared: &Arc<PreparedStatement>,
+    ) -> Result<Outcome, SqlError> {
+        let situation = self.situation;
+        let follows_changes = self.nesting.depth == 0
+            && matches!(&self.txn.state, State::Implicit(open) if open.leads_pipeline);
+        loop {
+            let done = self.command(prepared).await;
+            let needs_own = |error: &SqlError| error.sqlstate == SqlState::ACTIVE_SQL_TRANSACTION;
+            if !(follows_changes && done.as_ref().is_err_and(needs_own)) || self.txn.is_idle() {
+                return done;
+            }
+            self.finish_implicit().await?;
+            self.situation = Situation { may_be_followed: false, ..situation };
+        }
     }
 
     async fn execute_here_or_at_leader(

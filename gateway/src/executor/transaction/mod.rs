@@ -82,6 +82,13 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
+    /// Notes whether the implicit transaction has only the schema changes that lead a pipeline.
+    pub(crate) fn note_leading_change(&mut self, leads: bool) {
+        if let State::Implicit(open) = &mut self.state {
+            open.leads_pipeline = leads;
+        }
+    }
+
     /// The state of a new session: no transaction is open.
     pub(super) fn new(gateway: &Gateway, home: DatabaseName, advisory: Arc<Advisory>) -> Self {
         Self {

@@ -41,6 +41,8 @@ pub(crate) struct Open {
     pub(crate) notifications: Arc<PendingNotifications>,
     /// Releases the transaction-level advisory locks when dropped.
     pub(crate) advisory: OfTransaction,
+    /// A schema change at the start of a pipeline has begun it, and no query has followed.
+    pub(crate) leads_pipeline: bool,
 }
 
 /// The queues of deferred checks and of notifications.
@@ -76,6 +78,7 @@ impl Open {
         Box::new(Self {
             txn,
             pin,
+            leads_pipeline: false,
             usage: Usage {
                 locks: locks.clone(),
                 advisory: advisory.clone(),
