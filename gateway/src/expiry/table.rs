@@ -77,7 +77,8 @@ fn names_a_strangers(catalog: &CatalogSnapshot, sql: &str, role: ObjectId) -> bo
 
 /// Whether somebody who lacks the rights of a role can create triggers on a table.
 fn is_open_to_strangers(catalog: &CatalogSnapshot, table: ObjectId, role: ObjectId) -> bool {
-    let (access, on) = (catalog.access(), On::Object(table));
+    let access = catalog.access();
+    let on = On::Object(table);
     let may_create = |id: ObjectId| {
         id == access.owner(on) || access.rights(id, on, Sort::Table).has(Rights::TRIGGER)
     };
@@ -109,7 +110,7 @@ fn untrusted_code(
                 || access.has_rights_of(access.owner(On::Object(id)), owner)
         })
     };
-    // A condition is code itself, whoever owns the functions that it calls.
+    // A condition is code itself, regardless of the owners of its functions.
     let is_strangers = |sql: &str, table: ObjectId| {
         (has_call(sql) || names_a_strangers(catalog, sql, owner))
             && is_open_to_strangers(catalog, table, owner)

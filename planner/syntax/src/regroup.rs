@@ -1,7 +1,7 @@
 //! Regroups expressions where sqlparser's precedence differs from PostgreSQL's.
 //!
-//! sqlparser reads `a IS DISTINCT FROM b AND c` as if the AND were in brackets. Brackets in the text
-//! are a node of their own and are left alone.
+//! sqlparser reads `a IS DISTINCT FROM b AND c` as if the AND were in brackets. Brackets in the
+//! text are a node of their own and are left alone.
 
 use sqlparser::ast::{BinaryOperator as Op, Expr, UnaryOperator};
 

@@ -51,7 +51,8 @@ impl Worker {
         // Rule S5: a node with a full disk gets only the snapshot of an empty range, or of one that
         // depends on it.
         let disks = self.node.disks.read().clone();
-        let (descriptor, bytes) = (group.descriptor(), group.state.bytes);
+        let descriptor = group.descriptor();
+        let bytes = group.state.bytes;
         let is_full = |to: &NodeId| {
             disks.full.contains_key(to) && !disks.sends_into_reserve(*to, &descriptor, bytes)
         };

@@ -103,7 +103,8 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
         "DO $$ BEGIN FOR n IN 1..1000000 LOOP
             PERFORM pg_notify('c', n || repeat('x', 7000)); END LOOP; END $$",
         "CREATE FUNCTION deep(v text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN deep(v);
-            EXCEPTION WHEN division_by_zero THEN RETURN 0; END $$; SELECT deep(repeat('x', 5000000))",
+            EXCEPTION WHEN division_by_zero THEN RETURN 0; END $$;
+        SELECT deep(repeat('x', 5000000))",
     ] {
         assert_eq!(refusal(&client, sql).await, "53200", "{}", &sql[..sql.len().min(120)]);
     }

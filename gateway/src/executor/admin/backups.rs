@@ -65,7 +65,8 @@ fn add_link(gateway: Arc<Gateway>, link: LeftLink) -> BoxFuture<'static, Option<
                 error => format!("is not restored: {}", error.message),
             },
         };
-        let (description, table) = (&link.description, link.table.local());
+        let description = &link.description;
+        let table = link.table.local();
         let message = format!("{description} of table \"{table}\" {outcome}");
         Some(SqlError::new(SqlState::WARNING, message))
     })

@@ -35,8 +35,8 @@ impl Executor {
         }
         let committed = self.gateway.catalog().current().of(&self.client.home);
         let stored = committed.schema(&temporary.schema).map(|schema| schema.id);
-        let own = self.txn.catalog().schema(&temporary.schema).map(|schema| schema.id);
-        self.temporary.is_stored = stored.is_some() && stored == own;
+        let seen = self.txn.catalog().schema(&temporary.schema).map(|schema| schema.id);
+        self.temporary.is_stored = stored.is_some() && stored == seen;
     }
 
     /// Whether somebody else has dropped the temporary schema, as happens to that of a silent node.

@@ -226,7 +226,7 @@ pub struct Binder<'a> {
     versions: versions::Versions,
     /// The first parameter that stands for a literal.
     first_lifted: usize,
-    /// Those of them that stand for strings, ascending.
+    /// The parameters that stand for strings, ascending.
     lifted_strings: Vec<usize>,
     /// The value of `merge_action()`, within the `RETURNING` list of a `MERGE`.
     merge_action: Option<Expr>,

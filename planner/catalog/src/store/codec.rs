@@ -254,7 +254,9 @@ const LEVELS_MAX: usize = 127;
 
 /// The deepest nesting in a JSON text.
 fn levels_of(json: &[u8]) -> usize {
-    let (mut level, mut deepest, mut is_quoted) = (0, 0, false);
+    let mut level = 0;
+    let mut deepest = 0;
+    let mut is_quoted = false;
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match (byte, is_quoted) {

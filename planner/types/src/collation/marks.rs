@@ -17,7 +17,8 @@ pub(super) fn check(text: &[u8]) {
     if text.len() <= HARMLESS_BYTES || text.is_ascii() {
         return;
     }
-    let (mut run, mut pairs) = (0, 0_usize);
+    let mut run = 0;
+    let mut pairs = 0_usize;
     for letter in text.utf8_chunks().flat_map(|chunk| chunk.valid().chars()) {
         run = if is_combining_mark(letter) { run + 1 } else { 0 };
         pairs = pairs.saturating_add(run.max(1) - 1);

@@ -138,7 +138,8 @@ pub(super) fn key(bytes: &[u8]) -> Vec<u8> {
     let mut key = Vec::new();
     for side in 0..2 {
         for dimension in 0..cube.0.len() {
-            let (number, place) = (cube.extent(dimension)[side], dimension as u8);
+            let number = cube.extent(dimension)[side];
+            let place = dimension as u8;
             let (head, bits) = match number.partial_cmp(&0.0) {
                 Some(Ordering::Equal) => continue,
                 Some(Ordering::Less) => ([0, place], !number.to_bits()),

@@ -172,7 +172,8 @@ fn check_entities(text: &str) -> Result<(), String> {
     if used.len().saturating_mul(text.len()) > ENTITY_WORK_MAX {
         return Err(String::from("The document uses too many entities for its length."));
     }
-    let (mut pending, mut followed) = (Vec::from_iter(used), 0);
+    let mut pending = Vec::from_iter(used);
+    let mut followed = 0;
     while let Some(name) = pending.pop() {
         watchdog::step();
         let Some(names) = inner.get(name) else { continue };
