@@ -374,7 +374,10 @@ impl Binder<'_> {
                     let error = SqlError::new(SqlState::CANNOT_COERCE, message);
                     return Err(error.with_detail(format!("Input has too {amount} columns.")));
                 }
-                let field = |(value, ty)| self.cast(value, ty);
+                let field = |(value, ty)| match self.user_cast(&value, ty, Context::Explicit)? {
+                    Some(_) => self.converted_field(value, ty, true),
+                    None => self.cast(value, ty),
+                };
                 let args = fields
                     .into_iter()
                     .zip(row_type.types())
