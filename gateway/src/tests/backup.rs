@@ -39,11 +39,15 @@ struct Cluster {
 }
 
 fn cluster() -> Cluster {
+    cluster_with_id(Bytes::new())
+}
+
+fn cluster_with_id(id: Bytes) -> Cluster {
     let physical = TestClock::new();
     let clock = Arc::new(NodeClock::new(physical.clone(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
     let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
     let connector = Arc::new(OneNode(node.clone()));
-    let gateway = Gateway::new(connector, clock, Bytes::new(), SAFE_POINT_LAG);
+    let gateway = Gateway::new(connector, clock, id, SAFE_POINT_LAG);
     Cluster { physical, node, gateway }
 }
 

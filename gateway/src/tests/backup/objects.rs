@@ -445,7 +445,7 @@ async fn the_oid_of_a_dropped_table_does_not_become_that_of_a_copy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restored_rows_name_the_roles_and_tables_that_are_not_restored_with_them() {
-    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    let (from, to, (_folder, url)) = (cluster(), cluster_with_id("another".into()), place());
     from.ok("CREATE ROLE boss; CREATE ROLE intern; CREATE TABLE orders (id int);
         CREATE TABLE may (who regrole, what regclass);
         INSERT INTO may VALUES ('boss', 'orders'::regclass)")
