@@ -45,6 +45,11 @@ impl Executor {
         self.planner_settings.replicates = true;
     }
 
+    /// As in PostgreSQL, a replicated change fires only row triggers.
+    pub(crate) fn fire_only_for_rows(&mut self) {
+        self.planner_settings.fires_only_for_rows = true;
+    }
+
     /// Lets checks and triggers find the names that they find in the database's other sessions. No
     /// schema can hide a built-in name.
     pub(crate) fn search_as_applications_do(&mut self) -> SqlResult<()> {

@@ -59,6 +59,7 @@ impl Applier {
         let mut session = Session::open(gateway.clone(), hello)?;
         session.executor.client.is_internal = true;
         session.executor.apply_changes();
+        session.executor.fire_only_for_rows();
         session.executor.search_as_applications_do()?;
         Ok(Self { session, prepared: BTreeMap::new() })
     }

@@ -54,6 +54,8 @@ pub struct Settings {
     pub cursor: bool,
     /// The statement applies a change of a subscription.
     pub replicates: bool,
+    /// The statement fires no statement triggers.
+    pub fires_only_for_rows: bool,
     /// Which executor runs what both can run.
     pub placement: Placement,
     /// `check_function_bodies`
@@ -69,8 +71,10 @@ impl Settings {
     }
 
     pub(crate) fn purpose(&self) -> Purpose {
-        let Self { past, fills, refreshes, cursor, replicates, viewer, .. } = *self;
-        Purpose { past, fills, refreshes, cursor, replicates, viewer }
+        let Self {
+            past, fills, refreshes, cursor, replicates, fires_only_for_rows, viewer, ..
+        } = *self;
+        Purpose { past, fills, refreshes, cursor, replicates, fires_only_for_rows, viewer }
     }
 }
 
@@ -85,6 +89,7 @@ impl Default for Settings {
             refreshes: false,
             cursor: false,
             replicates: false,
+            fires_only_for_rows: false,
             placement: Placement::BySize,
             checks_bodies: true,
             viewer: None,

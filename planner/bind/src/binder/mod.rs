@@ -147,6 +147,8 @@ pub struct Purpose {
     /// The statement applies a subscription's change as the table's owner. It may set identity
     /// columns and name any type, and `FORCE ROW LEVEL SECURITY` does not bind it.
     pub replicates: bool,
+    /// The statement fires no statement triggers.
+    pub fires_only_for_rows: bool,
     /// The role whose policies apply; `None` for definitions and constraints, which see all rows.
     pub viewer: Option<Viewer>,
 }

@@ -125,8 +125,7 @@ impl Binder<'_> {
         let is_read = self.through_views(&mut modify, &target, first)?;
         self.with_policies(&mut modify, target.role_of(), is_read)?;
         let mut modify = self.with_triggers(modify)?;
-        // As in PostgreSQL, a replicated change fires only row triggers.
-        if self.purpose.replicates {
+        if self.purpose.fires_only_for_rows {
             modify.triggers.clear();
         }
         Ok((modify, outputs))
