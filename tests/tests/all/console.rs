@@ -126,9 +126,10 @@ async fn see_what_fails(browser: &Browser, cluster: &mut Cluster, client: &Clien
     text(&other, subscribe).await;
     browser.click("//nav/a[.='Replication']").await;
     browser.see(&format!("{}[td='other']", row("subscriptions", "mirror"))).await;
-    cluster.kill(2);
     browser.click("//nav/a[.='Overview']").await;
+    // Beside a silent node, a run that has lost its claim would hold up the schedule for minutes.
     browser.see(&row("failing-background-work", "schedule astray")).await;
+    cluster.kill(2);
     browser.see("//*[@class='map']//*[starts-with(@class, 'lost ')]").await;
     browser.screenshot("trouble").await;
 }
