@@ -3,12 +3,9 @@
 //! Bytes come in pieces of any size. They are brought to UTF-8 first (a byte-order mark overrides
 //! the statement's encoding), and then cut into records.
 
-use std::borrow::Cow;
-
-use encoding_rs::{Decoder, DecoderResult};
 use memchr::{memchr_iter, memchr2, memchr3};
 use quorate_commands::copy::options::{CopyOptions, FileFormat, Header};
-use quorate_types::encodings::TextEncoding;
+use quorate_types::encodings::{TextDecoder, TextEncoding};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::bad_copy;
@@ -27,7 +24,7 @@ enum LineEnd {
 /// Cuts a file into records.
 pub struct Records {
     options: CopyOptions,
-    decoder: Option<Decoder>,
+    decoder: Option<TextDecoder>,
     /// The error for undecodable bytes after the text. It is held back: they may follow the end
     /// marker.
     broken: Option<SqlError>,
@@ -89,33 +86,11 @@ impl Records {
             self.from = 0;
         }
         let encoding = self.options.encoding.unwrap_or(TextEncoding::UTF8);
-        let decoder = self.decoder.get_or_insert_with(|| encoding.decoding().new_decoder());
-        let mut rest = bytes;
-        loop {
-            let needed = decoder.max_utf8_buffer_length_without_replacement(rest.len());
-            let start = self.text.len();
-            self.text.resize(start + needed.unwrap_or(rest.len() * 3 + 16), 0);
-            let (result, read, written) =
-                decoder.decode_to_utf8_without_replacement(rest, &mut self.text[start..], last);
-            self.text.truncate(start + written);
-            // A byte-order mark may have chosen another encoding.
-            if decoder.encoding() == encoding.decoding()
-                && encoding.has_controls()
-                && let Ok(text) = std::str::from_utf8(&self.text[start..])
-                && let Cow::Owned(text) = encoding.with_controls(text.into())
-            {
-                self.text.splice(start.., text.into_bytes());
-            }
-            rest = &rest[read..];
-            match result {
-                DecoderResult::InputEmpty => break,
-                DecoderResult::OutputFull => {}
-                DecoderResult::Malformed(..) => {
-                    let lines = self.text[self.from..].iter().filter(|b| **b == b'\n').count();
-                    self.broken = Some(self.malformed(self.lines + lines as u64 + 1));
-                    return Ok(());
-                }
-            }
+        let decoder = self.decoder.get_or_insert_with(|| TextDecoder::of_file(encoding));
+        if decoder.push(bytes, last, &mut self.text).is_err() {
+            let lines = self.text[self.from..].iter().filter(|b| **b == b'\n').count();
+            self.broken = Some(self.malformed(self.lines + lines as u64 + 1));
+            return Ok(());
         }
         if self.text.len() > RECORD_BYTES_MAX {
             let message = "a line of the data is longer than 256 MiB";

@@ -120,10 +120,11 @@ impl Zone {
         if name.len() > crate::names::NAME_BYTES_MAX {
             return None;
         }
-        spellings(name).into_iter().find_map(|name| {
-            let tz = name.parse::<Tz>().ok()?;
-            known(name, || Some(Kind::Named(tz)))
-        })
+        let in_any_case = || {
+            chrono_tz::TZ_VARIANTS.iter().find(|tz| tz.name().eq_ignore_ascii_case(name)).copied()
+        };
+        let tz = name.parse::<Tz>().ok().or_else(in_any_case)?;
+        known(tz.name().to_owned(), || Some(Kind::Named(tz)))
     }
 
     /// The zone that is always `seconds` east of UTC, shown as PostgreSQL shows it.
@@ -343,26 +344,6 @@ fn within_rules(micros: i64) -> i64 {
     let calendar = |year| (first_day(year) % 7, datetime::days_in_month(year, 2));
     let like = (1970..YEARS_END).rev().find(|other| calendar(*other) == calendar(year));
     micros - (first_day(year) - first_day(like.unwrap_or(year))) * DAY
-}
-
-/// Spellings the tz database may have for a name typed in another case.
-fn spellings(name: &str) -> Vec<String> {
-    let title = |text: &str| {
-        let mut out = String::with_capacity(text.len());
-        let mut first = true;
-        for c in text.chars() {
-            out.push(if first { c.to_ascii_uppercase() } else { c.to_ascii_lowercase() });
-            first = matches!(c, '/' | '_' | '-');
-        }
-        out
-    };
-    let mut out = vec![name.to_owned(), title(name), name.to_ascii_uppercase()];
-    if let Some((area, place)) = name.split_once('/') {
-        // `US/Eastern`, `Etc/GMT+5`.
-        out.push(format!("{}/{}", area.to_ascii_uppercase(), title(place)));
-        out.push(format!("{}/{}", title(area), place.to_ascii_uppercase()));
-    }
-    out
 }
 
 impl PartialEq for Zone {

@@ -1,9 +1,14 @@
 //! Encodings of text, by the names that PostgreSQL has for them.
 
+mod decoder;
+mod exceptions;
+
 use std::borrow::Cow;
 
 use encoding_rs::Encoding;
 
+pub use self::decoder::{Malformed, TextDecoder};
+use self::exceptions::{EUC_JP_PRIVATE, Exceptions};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// An encoding that a client or a file may have.
@@ -100,34 +105,8 @@ impl TextEncoding {
         self.label.eq_ignore_ascii_case("utf-8")
     }
 
-    /// The library's encoding, for incremental decoding. Pass its output through
-    /// [`Self::with_controls`].
-    pub fn decoding(&self) -> &'static Encoding {
+    fn library(&self) -> &'static Encoding {
         Encoding::for_label(self.label.as_bytes()).unwrap_or(encoding_rs::UTF_8)
-    }
-
-    /// Whether the library substitutes a Windows code page, which has printable characters from
-    /// 0x80 to 0x9F where this encoding has control characters.
-    pub fn has_controls(&self) -> bool {
-        matches!(self.name, "LATIN1" | "LATIN5")
-    }
-
-    /// The control characters from 0x80 to 0x9F, each with the code page's character for that byte.
-    fn controls(&self) -> Vec<(char, char)> {
-        let bytes: Vec<u8> = (0x80..=0x9F).collect();
-        let (text, _) = self.decoding().decode_without_bom_handling(&bytes);
-        bytes.iter().map(|byte| char::from(*byte)).zip(text.chars()).collect()
-    }
-
-    /// What the library has decoded, with the control characters put back.
-    pub fn with_controls<'a>(&self, text: Cow<'a, str>) -> Cow<'a, str> {
-        if !self.has_controls() || text.is_ascii() {
-            return text;
-        }
-        let controls = self.controls();
-        let decoded =
-            |c| controls.iter().find(|(_, taken)| *taken == c).map_or(c, |(code, _)| *code);
-        text.chars().map(decoded).collect()
     }
 
     /// Decodes bytes in this encoding.
@@ -138,8 +117,15 @@ impl TextEncoding {
         if self.label == "latin1" {
             return Ok(encoding_rs::mem::decode_latin1(bytes));
         }
-        let text = self.decoding().decode_without_bom_handling_and_without_replacement(bytes);
-        text.map(|text| self.with_controls(text)).ok_or_else(|| {
+        let text = if bytes.is_ascii() || Exceptions::of(self.name).is_none() {
+            self.library().decode_without_bom_handling_and_without_replacement(bytes)
+        } else {
+            let library = self.library().new_decoder_without_bom_handling();
+            let mut text = Vec::new();
+            let pushed = TextDecoder::new(*self, library).push(bytes, true, &mut text);
+            pushed.ok().and_then(|()| String::from_utf8(text).ok()).map(Cow::Owned)
+        };
+        text.ok_or_else(|| {
             let message = format!("invalid byte sequence for encoding \"{}\"", self.name);
             SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
         })
@@ -157,37 +143,41 @@ impl TextEncoding {
             let one = |c: char| u8::try_from(u32::from(c)).map_err(|_| self.lacks(c));
             return Ok(Cow::Owned(text.chars().map(one).collect::<SqlResult<_>>()?));
         }
-        if self.has_controls() {
-            let controls = self.controls();
-            let one =
-                |c: char| match controls.iter().find(|(code, taken)| c == *code || c == *taken) {
-                    Some(_) => u8::try_from(c).ok(),
-                    None => match self.decoding().encode(c.encode_utf8(&mut [0; 4])) {
-                        (bytes, _, false) => bytes.first().copied(),
-                        _ => None,
-                    },
-                };
-            return text.chars().map(|c| one(c).ok_or_else(|| self.lacks(c))).collect();
+        let library = self.library();
+        let exceptions = Exceptions::of(self.name);
+        if exceptions.is_none()
+            && !self.name.starts_with("EUC")
+            && let (bytes, _, false) = library.encode(text)
+        {
+            return Ok(bytes);
         }
-        let (bytes, _, unmapped) = self.decoding().encode(text);
-        if unmapped {
-            let mut chars = text.chars();
-            let lacked = chars.find(|c| self.decoding().encode(c.encode_utf8(&mut [0; 4])).2);
-            return Err(self.lacks(lacked.unwrap_or_default()));
+        let mut bytes = Vec::with_capacity(text.len());
+        for c in text.chars() {
+            if c.is_ascii() {
+                bytes.push(c as u8);
+            } else if let Some(code) = exceptions.and_then(|all| all.bytes_of(c)) {
+                bytes.extend(code);
+            } else {
+                let mut buffer = [0; 4];
+                let (code, _, is_unmapped) = library.encode(c.encode_utf8(&mut buffer));
+                let is_redefined = exceptions.is_some_and(|all| all.redefines(&code));
+                if is_unmapped || is_redefined || self.leaves_euc(&code) {
+                    return Err(self.lacks(c));
+                }
+                bytes.extend_from_slice(&code);
+            }
         }
-        text.chars().find(|c| self.leaves_euc(*c)).map_or(Ok(bytes), |c| Err(self.lacks(c)))
+        Ok(Cow::Owned(bytes))
     }
 
-    /// Whether the library writes a character with bytes that EUC keeps for others. It has the
+    /// Whether the library's code for a character has bytes that EUC keeps for others. It has the
     /// larger code pages of Windows, and turns a yen sign into a backslash.
-    fn leaves_euc(&self, c: char) -> bool {
-        if c.is_ascii() || !self.name.starts_with("EUC") {
-            return false;
+    fn leaves_euc(&self, code: &[u8]) -> bool {
+        match (self.name, code) {
+            ("EUC_JP", [0x8E, _]) => false,
+            ("EUC_JP", [first, _]) if *first >= EUC_JP_PRIVATE => true,
+            (name, _) => name.starts_with("EUC") && code.iter().any(|byte| *byte < 0xA1),
         }
-        let mut buffer = [0; 4];
-        let bytes = self.decoding().encode(c.encode_utf8(&mut buffer)).0;
-        let is_shift = |byte: u8| byte == 0x8E && self.name == "EUC_JP";
-        bytes.iter().any(|byte| *byte < 0xA1 && !is_shift(*byte))
     }
 
     fn lacks(&self, c: char) -> SqlError {
@@ -241,5 +231,31 @@ mod tests {
             assert!(encoding.encode(has).is_ok() && encoding.encode(lacks).is_err(), "{name}");
         }
         assert!(TextEncoding::named("SJIS").unwrap().decode(&[0xff, 0xff]).is_err());
+    }
+
+    #[test]
+    fn codes_have_the_characters_of_postgresql_wherever_a_piece_ends() {
+        let cases: [(&str, &[u8], &str); 5] = [
+            ("LATIN5", b"a\x80\xf0", "a\u{80}ğ"),
+            ("KOI8U", b"\xae\xa4\xbe", "╝є╬"),
+            ("EUC_CN", b"\xb0\xa1\xa4\xa2\xa1\xa4", "啊あ・"),
+            ("EUC_JP", b"\x8f\xb0\xa9a\x8f\xa2\xc3\x8e\xb1", "丨a￤ｱ"),
+            ("BIG5", b"\xc6\xa6\xa4\xa1E\xa1E\xc9\x69\xc7\xb1\xc7\xfc", "あ丑E•仝Д⑽"),
+        ];
+        for (name, bytes, wanted) in cases {
+            let encoding = TextEncoding::named(name).unwrap();
+            assert_eq!(encoding.decode(bytes).unwrap(), wanted);
+            assert_eq!(&*encoding.encode(wanted).unwrap(), bytes);
+            for end in 0..bytes.len() {
+                let mut decoder = TextDecoder::of_file(encoding);
+                let mut text = Vec::new();
+                decoder.push(&bytes[..end], false, &mut text).unwrap();
+                decoder.push(&bytes[end..], true, &mut text).unwrap();
+                assert_eq!(text, wanted.as_bytes(), "{name} at {end}");
+            }
+        }
+        for (name, lacks) in [("KOI8U", "ў"), ("BIG5", "А"), ("EUC_JP", "ⅰ"), ("LATIN5", "€")] {
+            assert!(TextEncoding::named(name).unwrap().encode(lacks).is_err(), "{name}");
+        }
     }
 }
