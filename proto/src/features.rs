@@ -129,6 +129,7 @@ features! {
     Xml = 43, "the type xml";
     Geometry = 43, "the geometric types";
     SmallExtensions = 43, "cube, fuzzystrmatch, intarray and other small extensions";
+    Corrections = 44, "corrected names, defaults, stems and orders";
 }
 
 /// The format of the first release.

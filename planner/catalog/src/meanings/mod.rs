@@ -19,7 +19,7 @@ use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
 /// A feature whose nodes all compute as this release does. A new entry raises it.
-pub const NEWEST: Feature = Feature::UserRanges;
+pub const NEWEST: Feature = Feature::Corrections;
 
 /// The format that a new expression records.
 pub const CURRENT: u32 = NEWEST.format();
@@ -84,6 +84,11 @@ pub const CHANGES: &[Change] = &[
             "regexp_substr",
         ],
         needs_collation: true,
+    },
+    Change {
+        format: Feature::Corrections.format(),
+        words: &["arabic", "greek", "turkish", "big5", "euc_cn", "euc_jp", "koi8u"],
+        needs_collation: false,
     },
 ];
 

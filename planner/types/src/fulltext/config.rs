@@ -157,7 +157,7 @@ impl Analyzer {
             match dictionary.lexize(&word) {
                 Verdict::Filtered(changed) => word = changed.into(),
                 Verdict::Unknown => {}
-                // A stemmer may leave nothing of a word.
+                // `unaccent` may leave nothing of a word.
                 Verdict::Lexeme(lexeme) if lexeme.is_empty() => return Verdict::StopWord,
                 decided => return decided,
             }

@@ -68,14 +68,15 @@ impl Language {
         ALL[usize::from(self.0)].0
     }
 
-    /// The stem of a word in lower case.
+    /// The stem of a word in lower case, or the word if nothing would be left of it.
     pub fn stem(self, word: &str) -> String {
         let stemmer = Stemmer::create(ALL[usize::from(self.0)].1);
-        match self.name() {
+        let stem = match self.name() {
             // The library lacks the first step of today's Snowball.
             "russian" => stemmer.stem(&word.replace('ё', "е")).into_owned(),
             _ => stemmer.stem(word).into_owned(),
-        }
+        };
+        if stem.is_empty() { word.to_owned() } else { stem }
     }
 
     /// The words that are too common to be searched for.
