@@ -264,6 +264,7 @@ impl World {
                     read_at: if insert { 0 } else { read_at.0 },
                     must_be_absent: insert,
                     is_held: false,
+                    held_since: 0,
                 }
             })
             .collect();

@@ -62,14 +62,25 @@ pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck
             return true;
         };
         absorb(write, check);
-        // A write does not say since when its row has been locked.
+        // A leader of an older release does not read the write's `held_since`.
         check.held.as_ref().is_some_and(|held| held.sequence != u64::MAX)
     });
 }
 
+/// Makes a write fail unless its row has been locked since the request with this number (rule W7).
+/// `u64::MAX` accepts any request.
+pub(crate) fn require_lock(write: &mut pb::Write, sequence: u64) {
+    write.is_held = true;
+    if sequence != u64::MAX {
+        write.held_since = sequence;
+    }
+}
+
 /// Makes a write do the work of a check of its key.
 pub(crate) fn absorb(write: &mut pb::Write, check: &pb::ReadCheck) {
-    write.is_held |= check.held.is_some();
+    if let Some(held) = &check.held {
+        require_lock(write, held.sequence);
+    }
     write.read_at = match write.read_at {
         // The write itself did not read the key.
         0 => check.read_at,

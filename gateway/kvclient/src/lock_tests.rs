@@ -8,6 +8,7 @@ use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_types::error::SqlState;
 
 use super::Txn;
+use super::large::Limits;
 use super::locks::{Locks, Wanted};
 use super::sender::Outgoing;
 use super::statement_info::StatementInfo;
@@ -139,4 +140,50 @@ async fn a_stronger_mode_does_not_hide_the_loss_of_a_lock() {
     txn.lock(vec![key], nowait()).await.unwrap();
     let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
+}
+
+/// Updates a row, and may lose its lock. With `deletes`, a delete then asks for a stronger mode.
+async fn update_among_others(limits: Limits, is_lost: bool, deletes: bool) -> Option<SqlState> {
+    let (_, kv) = cluster();
+    kv.large.set_limits(limits);
+    let key = quorate_txn::keys::index_prefix(7, 1);
+    let txn = Txn::begin(kv.clone(), true);
+    txn.follow_grants(&std::sync::Arc::default());
+    let txn = txn.statement(StatementInfo::default());
+    txn.lock(vec![key.clone()], RowLock::of_write(LockStrength::NoKeyUpdate)).await.unwrap();
+    txn.write(WriteOp::put(key.clone(), "1")).unwrap();
+    for other in ["a", "b", "c", "d", "e", "f", "g"] {
+        txn.write(WriteOp::put(other, "1")).unwrap();
+    }
+    if is_lost {
+        let unlock = pb::UnlockRequest {
+            owner_id: txn.intent().unwrap().lock_owner.unwrap().to_bytes(),
+            keys: vec![key.clone()],
+            sequence: u64::MAX,
+            ..Default::default()
+        };
+        let request = Outgoing { key: key.clone(), body: Body::Unlock(unlock) };
+        assert!(kv.sender().round(vec![request], ATTEMPT_TIMEOUT).await[0].is_ok());
+    }
+    if deletes {
+        txn.lock(vec![key.clone()], RowLock::of_write(LockStrength::Update)).await.unwrap();
+        txn.write(WriteOp::delete(key)).unwrap();
+    }
+    let intent = txn.intent().unwrap();
+    assert_eq!(intent.spilled.is_some(), limits.buffer_bytes < Limits::default().buffer_bytes);
+    kv.clone().commit(intent).await.err().map(|error| error.sqlstate)
+}
+
+/// Rule W7
+#[tokio::test]
+async fn no_kind_of_commit_hides_the_loss_of_the_lock_of_a_write() {
+    let whole = Limits::default();
+    let in_parts = Limits { whole_keys: 2, part_keys: 3, ..whole };
+    for limits in [whole, in_parts, Limits { buffer_bytes: 200, ..in_parts }] {
+        for (is_lost, deletes) in [(false, false), (false, true), (true, false), (true, true)] {
+            let expected = is_lost.then_some(SqlState::SERIALIZATION_FAILURE);
+            let error = update_among_others(limits, is_lost, deletes).await;
+            assert_eq!(error, expected, "{limits:?}, deletes: {deletes}");
+        }
+    }
 }

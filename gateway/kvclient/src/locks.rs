@@ -113,7 +113,7 @@ pub struct Owner {
 #[derive(Debug, Default)]
 struct State {
     held: BTreeMap<Bytes, LockStrength>,
-    /// For those that were to become stronger: the number of the last request before that.
+    /// For those that may have become stronger: the number of the last request before that.
     strengthened: BTreeMap<Bytes, u64>,
     /// What is known of the advisory locks among them.
     grants: BTreeMap<Bytes, confirm::Grant>,
@@ -526,6 +526,13 @@ impl Locks {
     /// The number of the request since which a held row must have been locked.
     pub(crate) fn unbroken_since(&self, key: &Bytes) -> u64 {
         self.owner.state.lock().strengthened.get(key).copied().unwrap_or(u64::MAX)
+    }
+
+    /// The same for each held row.
+    pub(crate) fn all_unbroken_since(&self) -> BTreeMap<Bytes, u64> {
+        let state = self.owner.state.lock();
+        let since = |key: &Bytes| state.strengthened.get(key).copied().unwrap_or(u64::MAX);
+        state.held.keys().map(|key| (key.clone(), since(key))).collect()
     }
 
     /// The keys for which a request would be needed.

@@ -586,17 +586,24 @@ impl Txn {
             checks.retain(|check| !self.checks_only_created(check));
         }
         let mut writes = state.buffer.to_writes();
+        let mut spilled = state.buffer.spilled_writes();
         if state.grants.is_some() && self.locks.owner().is_some() {
             // The session may have checked other rows under the lock of a write (rule W7).
             for write in writes.iter_mut().filter(|write| !write.must_be_absent) {
-                write.is_held = self.locks.holds(&write.key);
+                if self.locks.holds(&write.key) {
+                    let sequence = self.locks.unbroken_since(&write.key);
+                    crate::intent::require_lock(write, sequence);
+                }
+            }
+            if let Some(spilled) = &mut spilled {
+                spilled.require_locks(self.locks.all_unbroken_since());
             }
         }
         Intent {
             id: self.id,
             anchor,
             writes,
-            spilled: state.buffer.spilled_writes(),
+            spilled,
             bytes: state.bytes(),
             checks,
             parents: state.locked.parents.clone(),

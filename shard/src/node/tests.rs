@@ -249,6 +249,7 @@ impl Cluster {
             read_at: self.any().clock().now().0,
             must_be_absent: false,
             is_held: false,
+            held_since: 0,
         }
     }
 

@@ -90,6 +90,7 @@ impl Args {
             read_at,
             must_be_absent: self.has("absent"),
             is_held: false,
+            held_since: 0,
         });
         Ok(writes.collect())
     }

@@ -248,8 +248,9 @@ impl LeaderState {
     pub(super) fn row_in_the_way(&self, candidate: &Candidate<'_>) -> Option<pb::RangeError> {
         let owner = candidate.lock_owner.unwrap_or_default();
         candidate.writes.iter().find_map(|write| {
+            let since = if write.held_since == 0 { u64::MAX } else { write.held_since };
             if write.is_held
-                && !self.rows.holds_since(&write.key, owner, u64::MAX)
+                && !self.rows.holds_since(&write.key, owner, since)
                 && self.table.held(&write.key).is_none()
                 && !Bug::HeldLocksUnchecked.is_injected()
             {

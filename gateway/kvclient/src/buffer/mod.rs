@@ -100,6 +100,7 @@ impl Buffered {
             read_at: self.read_at.0,
             must_be_absent: self.must_be_absent,
             is_held: false,
+            held_since: 0,
         }
     }
 

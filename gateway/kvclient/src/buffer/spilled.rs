@@ -4,6 +4,7 @@
 //! The record of a version is its command and its read timestamp, 8 bytes each, a byte of flags,
 //! the length of its value in 4 bytes, and the value.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::SqlResult;
 
 use super::{Buffered, Stretch, Version};
+use crate::intent::require_lock;
 
 const DELETES: u8 = 1;
 const MUST_BE_ABSENT: u8 = 2;
@@ -131,6 +133,7 @@ impl Spilled {
             entries: self.files.entries(start, end, reverse),
             undone: self.undone.clone(),
             stretches: self.stretches.clone().unwrap_or_default(),
+            held: Arc::default(),
         })
     }
 }
@@ -141,14 +144,30 @@ pub struct SpilledWrites {
     entries: Entries,
     undone: Undone,
     stretches: Arc<Vec<Stretch>>,
+    /// The locked rows, each with the request since which its write needs the lock.
+    held: Arc<BTreeMap<Bytes, u64>>,
 }
 
 impl SpilledWrites {
     /// A new reader of the keys from `start` up to `end`.
     pub fn within(&self, start: &[u8], end: Option<&[u8]>) -> Self {
-        let Self { entries, undone, stretches } = self;
+        let Self { entries, undone, stretches, held } = self;
         let entries = entries.within(start, end);
-        Self { entries, undone: undone.clone(), stretches: stretches.clone() }
+        Self { entries, undone: undone.clone(), stretches: stretches.clone(), held: held.clone() }
+    }
+
+    /// Makes the writes of these rows validate their locks (rule W7).
+    pub(crate) fn require_locks(&mut self, held: BTreeMap<Bytes, u64>) {
+        self.held = Arc::new(held);
+    }
+
+    fn next_write(&mut self) -> SqlResult<Option<pb::Write>> {
+        let Some((key, all)) = self.next_key()? else { return Ok(None) };
+        let mut write = all.to_write(key);
+        if let Some(sequence) = self.held.get(&write.key).filter(|_| !all.must_be_absent) {
+            require_lock(&mut write, *sequence);
+        }
+        Ok(Some(write))
     }
 
     /// The ascending spans that have only rows, none of them among the `later` writes. One that has
@@ -172,8 +191,8 @@ impl SpilledWrites {
         mut spilled: Option<Self>,
         later: impl IntoIterator<Item = pb::Write, IntoIter: Send + 'static>,
     ) -> impl Iterator<Item = SqlResult<pb::Write>> + Send + 'static {
-        let earlier = std::iter::from_fn(move || spilled.as_mut()?.next_key().transpose());
-        let mut earlier = earlier.map(|next| next.map(|(key, all)| all.to_write(key))).peekable();
+        let earlier = std::iter::from_fn(move || spilled.as_mut()?.next_write().transpose());
+        let mut earlier = earlier.peekable();
         let mut later = later.into_iter().peekable();
         std::iter::from_fn(move || {
             let order = match (earlier.peek(), later.peek()) {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{LockStrength, LockWait};
 use quorate_proto::{TxnId, pb};
+use quorate_txn::keys::table_and_index;
 use quorate_types::error::{SqlError, SqlState};
 
 use super::{Locked, Locks, Owner, State, VictimSignal, Wanted, mode};
@@ -47,6 +48,13 @@ impl Locks {
         }
         let sequence = state.sequence;
         state.sequence = sequence.checked_add(REQUESTS_MAX).filter(|next| *next < u64::MAX / 2)?;
+        // The copy may ask for a stronger mode, and so get a lost lock back unnoticed (rule W7).
+        let State { held, strengthened, .. } = &mut *state;
+        for (key, strength) in held.iter().filter(|(key, _)| table_and_index(key).is_some()) {
+            if matches!(strength, LockStrength::Share | LockStrength::NoKeyUpdate) {
+                strengthened.entry(key.clone()).or_insert(sequence);
+            }
+        }
         Some((state.held.iter().map(to_pb).collect(), sequence))
     }
 
