@@ -69,7 +69,9 @@ impl Activation {
                 return Ok(());
             }
         }
-        Err(error)
+        // The caller may have another role. A violation without a table is about no stored row.
+        let quotes_no_row = error.table.is_none() && error.sqlstate.code().starts_with("23");
+        Err(if quotes_no_row { error } else { self.host.redacted(error) })
     }
 
     pub async fn raise(&mut self, raise: &Raise) -> SqlResult<()> {
