@@ -111,7 +111,8 @@ impl Executor {
             // Only a commit here validates the locks (rule W7).
             && !advisory.holds_any()
             && settings.own_value(TOKEN_SETTING).is_none_or(String::is_empty)
-            // Release 0.1.0 would run the statement as the login.
-            && (is_login || self.gateway.cluster.has_every_feature())
+            // Release 0.1.0 would run the statement as the login, and others find a role by name.
+            && (self.gateway.cluster.has_every_feature()
+                || is_login && self.privileges().has_chosen_name(settings))
     }
 }

@@ -41,7 +41,7 @@ pub(crate) struct Client {
     /// The name the client logged in with.
     pub(crate) user: String,
     /// The role of that name at the time, if there was one.
-    pub(super) role: Option<ObjectId>,
+    pub(crate) role: Option<ObjectId>,
     pub(super) addresses: Addresses,
     /// What no code of the session may do.
     pub(super) restriction: Restriction,
@@ -94,13 +94,13 @@ impl Client {
         self.interrupts = interrupts(gateway, &self.activity);
         self.activity.start(
             addresses.client,
-            &self.user,
+            (&self.user, self.role),
             &self.database,
             self.clock.physical().to_micros(),
         );
     }
 
-    /// `current_user`
+    /// The name by which the session has taken its role.
     pub(super) fn role_name<'a>(&'a self, settings: &'a SessionSettings) -> &'a str {
         settings.cached().role.as_deref().unwrap_or(self.session_user(settings))
     }

@@ -9,6 +9,7 @@ use quorate_planner::session::settings::CursorRow;
 
 use super::Executor;
 use super::settings::Saved;
+use super::settings::chosen::with_id;
 use super::settings::defs::ROLE;
 
 /// What a session had before it took the role of an owner.
@@ -28,7 +29,8 @@ impl Executor {
         let settings = self.settings.saved();
         let owner = catalog.access().owner(On::Object(table));
         if owner != self.privileges().role {
-            self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
+            let role = with_id(catalog.access().name_of(owner), owner);
+            self.settings.set(ROLE, Some(role.as_str()), true, true)?;
         }
         let restriction = std::mem::replace(&mut self.restriction, Restriction::OwnersCode);
         Ok(BeforeOwner { settings, cursors: self.cursors.shown(), restriction })

@@ -20,6 +20,7 @@ use quorate_planner::plan::Prepared;
 use quorate_planner::rows::Demands;
 
 use super::client::{Client, Hello};
+use super::settings::chosen::with_id;
 use super::settings::defs::{NO_ROLE, ROLE, SESSION_USER};
 use super::settings::restricted::is_restricted;
 use super::settings::{SessionSettings, joined};
@@ -64,8 +65,8 @@ pub(super) fn admit(
     }
     if let Some(most) = role.filter(|role| !role.can.superuser).and_then(|role| role.sessions_max) {
         let sessions = gateway.cancels.activities();
-        let open = sessions.iter().filter(|(_, activity)| activity.has_user(&hello.user)).count();
-        if open >= most as usize {
+        let open = sessions.iter().filter(|(_, activity)| activity.is_of(login_role, &hello.user));
+        if open.count() >= most as usize {
             let message = format!("too many connections for role \"{}\"", hello.user);
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }
@@ -110,9 +111,10 @@ pub(super) fn begin_session(
         stored.into_iter().filter(|(name, _)| *name != HBA && *name != SESSION_USER)
     {
         let is_of_system = access.system.0.get(name).is_some_and(|stored| stored == value);
+        let kept = privileges.kept_value(name, value);
         let set = privileges.check_role(name, value).and_then(|()| match is_of_system {
-            true => settings.set_for_system(name, value),
-            false => settings.set_at_start(name, value),
+            true => settings.set_for_system(name, &kept),
+            false => settings.set_at_start(name, &kept),
         });
         left_out.extend(set.err().map(|why| SqlError::new(SqlState::WARNING, why.message.clone())));
     }
@@ -120,10 +122,10 @@ pub(super) fn begin_session(
         hello.settings.iter().filter(|setting| !setting.0.eq_ignore_ascii_case(SESSION_USER))
     {
         privileges.check_setting(name, value)?;
-        settings.set_at_start(name, value)?;
+        settings.set_at_start(name, &privileges.kept_value(name, value))?;
     }
-    let acting = settings.cached().role.as_ref().map(|name| role_id(catalog, name, false));
-    settings.set_superuser(access.is_superuser(acting.unwrap_or(login_role)));
+    let is_superuser = privileges.with(settings).is_superuser();
+    settings.set_superuser(is_superuser);
     catalog.locale().into_iter().for_each(|locale| settings.set_locale(locale));
     // The client receives all reported settings when the session begins.
     settings.take_changes();
@@ -177,12 +179,42 @@ impl Privileges {
     /// The privileges of the same login with other settings.
     pub(super) fn with(self, settings: &SessionSettings) -> Self {
         let cached = settings.cached();
-        let id = |name: &String| role_id(&self.catalog, name, false);
-        let may_choose = || self.catalog.access().is_superuser(self.login);
-        let session_user =
-            cached.session_user.as_ref().filter(|_| may_choose()).map_or(self.login, id);
-        let role = cached.role.as_ref().map_or(session_user, id);
+        let access = self.catalog.access();
+        let chosen = |name: &str, id: Option<ObjectId>| match id {
+            Some(id) => access.role(id).map_or(NOBODY, |role| role.id),
+            None => role_id(&self.catalog, name, false),
+        };
+        let user = cached.session_user.as_deref().filter(|_| access.is_superuser(self.login));
+        let session_user = user.map_or(self.login, |name| chosen(name, cached.session_user_id));
+        let role = cached.role.as_deref().map_or(session_user, |name| chosen(name, cached.role_id));
         Self { session_user, role, ..self }
+    }
+
+    /// The form in which the session keeps the value of a setting: a role has its id.
+    pub(super) fn kept_value(&self, setting: &str, value: &str) -> String {
+        let names_role = [ROLE, SESSION_USER].iter().any(|name| name.eq_ignore_ascii_case(setting));
+        match self.catalog.access().role_named(value).filter(|_| names_role && value != NO_ROLE) {
+            Some(role) => with_id(value, role.id),
+            None => value.to_owned(),
+        }
+    }
+
+    /// `current_user`, for a session that has `given` this name as its user.
+    pub(super) fn current_name<'a>(
+        &'a self,
+        settings: &SessionSettings,
+        given: &'a str,
+    ) -> &'a str {
+        match settings.cached().role {
+            Some(_) => self.catalog.access().name_of(self.role),
+            None => self.session_name(given),
+        }
+    }
+
+    /// Whether the role of `SET ROLE`, if any, still has the name by which it was chosen.
+    pub(super) fn has_chosen_name(&self, settings: &SessionSettings) -> bool {
+        let chosen = settings.cached().role.as_deref();
+        chosen.is_none_or(|name| name == self.catalog.access().name_of(self.role))
     }
 
     /// `session_user`. The name that the session has `given` may be another role's by now.

@@ -8,6 +8,7 @@ use std::task::Poll;
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::session::activity::{ActivityRow, CopyProgress};
 
 /// The activity of one session.
@@ -24,8 +25,15 @@ pub struct Activity {
 
 impl Activity {
     /// Records the start of the session.
-    pub fn start(&self, address: Option<SocketAddr>, user: &str, database: &str, now: i64) {
+    pub fn start(
+        &self,
+        address: Option<SocketAddr>,
+        (user, role): (&str, Option<ObjectId>),
+        database: &str,
+        now: i64,
+    ) {
         let mut row = self.row.lock();
+        row.role = role;
         (row.address, row.begun, row.changed, row.state) = (address, now, now, "idle");
         (row.user, row.database) = (user.to_owned(), database.to_owned());
     }
@@ -35,9 +43,10 @@ impl Activity {
         self.row.lock().lock_session = id;
     }
 
-    /// Whether the session belongs to this user.
-    pub fn has_user(&self, user: &str) -> bool {
-        self.row.lock().user == user
+    /// Whether the session belongs to the role with this id and name.
+    pub fn is_of(&self, role: ObjectId, name: &str) -> bool {
+        let row = self.row.lock();
+        row.role.map_or(row.user == name, |id| id == role)
     }
 
     /// Whether the session is connected to this database.

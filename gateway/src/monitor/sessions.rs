@@ -65,6 +65,7 @@ fn from_pb(session: pb::ClientSession) -> ActivityRow {
         pid: session.pid,
         database: session.database,
         user: session.user,
+        role: None,
         application: session.application,
         address: session.address.parse().ok(),
         begun: session.begun,
@@ -262,7 +263,16 @@ impl ClusterSessions {
         if let Some(pid) = request.pid.filter(|_| request.signal() != Signal::None) {
             self.registry.interrupt(pid, request.signal() == Signal::Terminate);
         }
-        all.into_iter().map(|(pid, activity)| activity.row(pid)).collect()
+        // The name decides who may see and signal a session, and may have passed to another role.
+        let catalog = self.catalog.current();
+        let renamed = |mut row: ActivityRow| {
+            if let Some(id) = row.role {
+                let role = catalog.access().role(id);
+                row.user = role.map(|role| role.name.clone()).unwrap_or_default();
+            }
+            row
+        };
+        all.into_iter().map(|(pid, activity)| renamed(activity.row(pid))).collect()
     }
 
     /// The sessions that a request names on all nodes, by process id.

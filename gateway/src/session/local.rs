@@ -101,7 +101,7 @@ impl LocalSession {
     /// Names the client for which the session runs, for the audit log.
     pub fn set_client(&mut self, address: SocketAddr) {
         let client = &self.0.executor.client;
-        client.activity.start(Some(address), &client.user, &client.database, 0);
+        client.activity.start(Some(address), (&client.user, client.role), &client.database, 0);
     }
 
     /// Opens a session of the first user, whose statements have no time limit.

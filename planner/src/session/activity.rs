@@ -31,6 +31,8 @@ pub struct ActivityRow {
     pub database: String,
     /// The session's user.
     pub user: String,
+    /// The role that has logged in, if it is one. Only the session's node knows it.
+    pub role: Option<ObjectId>,
     /// `application_name`
     pub application: String,
     /// The client's address.

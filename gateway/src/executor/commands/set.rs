@@ -91,8 +91,10 @@ impl Executor {
             }
             // An implicit transaction counts too: it ends with the query text or with `Sync`.
             _ => {
-                self.privileges().check_setting(&lower, value.unwrap_or(NO_ROLE))?;
-                self.settings.set(name, value, local, true)
+                let privileges = self.privileges();
+                privileges.check_setting(&lower, value.unwrap_or(NO_ROLE))?;
+                let kept = value.map(|value| privileges.kept_value(name, value));
+                self.settings.set(name, kept.as_deref(), local, true)
             }
         }
     }

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::parse::IsolationLevel;
 use quorate_planner::session::settings::{RESTRICTED_KINDS, restricts_views};
 
 use super::SessionSettings;
+use super::chosen::{id_in, name_in};
 use super::defs::{NO_ROLE, ROLE, SESSION_USER, millis};
 
 /// The parsed settings of a session, valid until a setting changes.
@@ -59,8 +61,12 @@ pub struct CachedSettings {
     pub application_name: std::sync::Arc<str>,
     /// The role chosen by `SET ROLE`.
     pub role: Option<String>,
-    /// The user chosen by `SET SESSION AUTHORIZATION`, unless that is the login.
+    /// The user chosen by `SET SESSION AUTHORIZATION`.
     pub session_user: Option<String>,
+    /// The role that had the name `role` when it was chosen.
+    pub role_id: Option<ObjectId>,
+    /// The same for `session_user`.
+    pub session_user_id: Option<ObjectId>,
 }
 
 /// The form of a `ctid` in a result of text format.
@@ -124,8 +130,10 @@ impl CachedSettings {
                 .filter(|role| {
                     *role != NO_ROLE && settings.at_start.get(SESSION_USER) != Some(role)
                 })
-                .cloned(),
+                .map(|value| name_in(value).to_owned()),
             role: (role != NO_ROLE).then(|| role.into_owned()),
+            role_id: settings.own_value(ROLE).and_then(|value| id_in(value)),
+            session_user_id: settings.own_value(SESSION_USER).and_then(|value| id_in(value)),
         }
     }
 }

@@ -98,10 +98,10 @@ impl SettingsAccess for InUse {
         let mut privileges = state.privileges.clone();
         privileges.role = role;
         privileges.check_setting(name, value)?;
-        state.settings.set(name, Some(value), local, true)?;
-        let (name, value) = (name.to_owned(), value.to_owned());
-        let shown = state.settings.get(&name)?;
-        state.changes.push(Change { name, value, local });
+        let value = privileges.kept_value(name, value);
+        state.settings.set(name, Some(value.as_str()), local, true)?;
+        let shown = state.settings.get(name)?;
+        state.changes.push(Change { name: name.to_owned(), value, local });
         state.change_count += 1;
         state.privileges = privileges.with(&state.settings);
         Ok(shown)
@@ -111,12 +111,12 @@ impl SettingsAccess for InUse {
         let state = self.0.lock();
         let State { settings, privileges, change_count, .. } = &*state;
         (*change_count > known).then(|| {
-            let session_user = privileges.session_name(&settings.builtin(SESSION_USER)).to_owned();
+            let given = settings.builtin(SESSION_USER);
             Configured {
                 count: *change_count,
                 role: privileges.role,
-                user: settings.cached().role.clone().unwrap_or_else(|| session_user.clone()),
-                session_user,
+                user: privileges.current_name(settings, &given).to_owned(),
+                session_user: privileges.session_name(&given).to_owned(),
                 path: settings.path().clone(),
                 style: settings.style(),
             }

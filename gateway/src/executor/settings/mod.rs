@@ -3,6 +3,7 @@
 
 mod begun;
 mod cache;
+pub(super) mod chosen;
 pub(super) mod defs;
 pub(crate) mod effects;
 pub(super) mod in_use;
@@ -227,21 +228,6 @@ impl SessionSettings {
         }
     }
 
-    /// The settings that are not at their defaults.
-    pub(super) fn assigned(&self) -> BTreeMap<String, String> {
-        let unset = self.custom.iter().map(|name| (name.clone(), String::new()));
-        let set = self.at_start.iter().chain(self.values.iter());
-        unset.chain(set.map(|(name, value)| (name.to_string(), value.clone()))).collect()
-    }
-
-    /// The settings of a session of this login that has these assigned.
-    pub(super) fn of(login: &str, assigned: impl Iterator<Item = (String, String)>) -> Self {
-        let values = Arc::new(assigned.map(|(name, value)| (name.into(), value)).collect());
-        let mut settings = Self { values, ..Self::new(login, Duration::ZERO) };
-        settings.update_derived();
-        settings
-    }
-
     /// Sets a value from the startup packet, to which `RESET` returns.
     pub fn set_at_start(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let (name, value) = self.checked(name, value)?;
@@ -351,6 +337,7 @@ impl SessionSettings {
 
     fn value(&self, def: &'static SettingDef) -> Cow<'_, str> {
         match (self.own_value(def.name), def.name) {
+            (Some(value), defs::ROLE | defs::SESSION_USER) => chosen::name_in(value).into(),
             (Some(value), _) => value.into(),
             (None, "transaction_isolation") => self.builtin("default_transaction_isolation"),
             (None, "transaction_read_only") => self.builtin("default_transaction_read_only"),

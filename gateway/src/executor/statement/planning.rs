@@ -42,6 +42,7 @@ pub(crate) struct Resolved {
     login: (String, Option<ObjectId>, bool),
     /// `role` and `session_authorization`
     chosen: [Option<String>; 2],
+    chosen_ids: [Option<ObjectId>; 2],
 }
 
 impl StatementPlanner<'_> {
@@ -131,13 +132,16 @@ impl StatementPlanner<'_> {
 
     fn resolve(&self, catalog: &Arc<CatalogSnapshot>) -> Resolved {
         let Self { gateway, client, settings, .. } = *self;
+        let privileges = Privileges::of(gateway, client, settings, self.txn);
+        let user = privileges.current_name(settings, client.session_user(settings));
         Resolved {
-            path: self.temporary.in_path(settings.path(), catalog, client.role_name(settings)),
-            role: Privileges::of(gateway, client, settings, self.txn).role,
+            path: self.temporary.in_path(settings.path(), catalog, user),
+            role: privileges.role,
             catalog: Arc::downgrade(catalog),
             search_path: settings.path().clone(),
             login: (client.user.clone(), client.role, gateway.is_open()),
             chosen: [settings.cached().role.clone(), settings.cached().session_user.clone()],
+            chosen_ids: [settings.cached().role_id, settings.cached().session_user_id],
         }
     }
 
@@ -149,6 +153,7 @@ impl StatementPlanner<'_> {
             && (user, *role, *is_open)
                 == (&self.client.user, self.client.role, self.gateway.is_open())
             && known.chosen.each_ref() == [&cached.role, &cached.session_user]
+            && known.chosen_ids == [cached.role_id, cached.session_user_id]
     }
 
     /// Plans a statement. Unknown names are looked up again in the newest catalog.

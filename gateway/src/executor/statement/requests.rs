@@ -17,6 +17,7 @@ use quorate_planner::session::settings::CursorRow;
 
 use crate::executor::outcome::Outcome;
 use crate::executor::rows::RowSource;
+use crate::executor::settings::chosen::with_id;
 use crate::executor::settings::defs::{ROLE, SESSION_USER};
 use crate::executor::transaction::{Savepoint, State};
 use crate::executor::{Executor, Situation};
@@ -272,7 +273,7 @@ impl Executor {
 
         let role = overrides
             .role
-            .map(|role| (ROLE.to_owned(), self.txn.catalog().access().name_of(role).to_owned()));
+            .map(|role| (ROLE.to_owned(), with_id(self.txn.catalog().access().name_of(role), role)));
         let settings: Vec<_> = overrides
             .settings
             .iter()

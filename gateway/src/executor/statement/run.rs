@@ -403,10 +403,11 @@ impl Executor {
         let privileges = self.privileges();
         let given = self.client.session_user(&self.settings);
         let session_user = privileges.session_name(given).to_owned();
+        let user = privileges.current_name(&self.settings, given).to_owned();
         let Privileges { role, newer, .. } = privileges;
         let context = RunContext {
             role,
-            user: self.settings.cached().role.clone().unwrap_or_else(|| session_user.clone()),
+            user,
             session_user,
             catalog: open.catalog().clone(),
             path: self.planner_settings.path.clone(),

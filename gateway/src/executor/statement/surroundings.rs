@@ -44,11 +44,12 @@ impl Executor {
         let Surroundings { values: shared, in_use } = self.surroundings.as_mut()?;
         let values = Arc::get_mut(shared)?;
         let known = &values.context;
+        let given = self.client.session_user(&self.settings);
         let holds = Arc::ptr_eq(&known.catalog, catalog)
             && known.path == self.planner_settings.path
             && known.role == *role
-            && known.user == self.client.role_name(&self.settings)
-            && known.session_user == self.client.session_user(&self.settings)
+            && known.user == privileges.current_name(&self.settings, given)
+            && known.session_user == privileges.session_name(given)
             && known.restriction == self.restriction
             && is_same(values.deferred.as_ref(), &open.deferred)
             && is_same(values.notify.as_ref(), &open.notifications);

@@ -18,7 +18,7 @@ use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
-use super::{gateway, run, session};
+use super::{gateway, run, session, value};
 use crate::executor::{Executor, Hello};
 
 const SET_UP: &str =
@@ -251,6 +251,38 @@ async fn a_session_gains_nothing_from_a_new_role_with_its_name() {
             assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{change}: {statement}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_chosen_role_is_not_the_next_one_with_its_name() {
+    for choice in [
+        "SET ROLE app",
+        "SET SESSION AUTHORIZATION app",
+        "SELECT set_config('role', 'app', false)",
+    ] {
+        let mut first = superuser().await;
+        run(&mut first, "CREATE ROLE app; CREATE ROLE strong SUPERUSER").await.unwrap();
+        let mut acting = session(&first.gateway);
+        run(&mut acting, choice).await.unwrap();
+        run(&mut first, "ALTER ROLE app RENAME TO former").await.unwrap();
+        run(&mut first, "ALTER ROLE strong RENAME TO app").await.unwrap();
+        let denied = run(&mut acting, "TABLE t").await.expect_err(choice);
+        assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{choice}");
+        let user = value(&mut acting, "SELECT current_user::text").await.unwrap();
+        assert_eq!(user.as_deref(), Some("former"), "{choice}");
+    }
+}
+
+#[tokio::test]
+async fn a_routine_quotes_no_row_that_its_role_may_not_read() {
+    let mut first = superuser().await;
+    run(&mut first, "GRANT UPDATE ON t TO nobody").await.unwrap();
+    let create = "CREATE FUNCTION spoil() RETURNS void LANGUAGE sql SET role = nobody \
+                  AS 'UPDATE t SET c = NULL'";
+    run(&mut first, create).await.unwrap();
+    let error = run(&mut first, "SELECT spoil()").await.unwrap_err();
+    assert_eq!(error.sqlstate.code(), "23502");
+    assert!(error.detail.is_none(), "{error:?}");
 }
 
 #[tokio::test]
