@@ -94,6 +94,8 @@ pub const PREPARED_KEYS_MAX: usize = 100_000;
 pub const PREPARED_KEY_BYTES_MAX: usize = 8 << 20;
 /// The most bytes of its writes.
 pub const PREPARED_BYTES_MAX: usize = 128 << 20;
+/// The memory of one of its locks at the leader, without the key and the anchor.
+pub const PREPARED_LOCK_OVERHEAD: usize = 400;
 /// The files of one load that are on their way at a time.
 pub const FILES_AT_ONCE: usize = 3;
 /// How long a request waits for a reservation before it aborts that transaction (rule I6).

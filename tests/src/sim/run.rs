@@ -39,6 +39,7 @@ const TINY_LIMITS: Limits = Limits {
     part_bytes: 1 << 10,
     file_bytes: 200,
     split_bytes: 1 << 10,
+    prepared_lock_bytes: 512 << 20,
 };
 
 /// What a run is made with.

@@ -58,6 +58,7 @@ pub use commit_hints::DecidedLock;
 use intent_table::LockTable;
 use liveness::CoordinatorLiveness;
 use part_locks::PartLocks;
+pub use prepared::prepared_lock_bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, TxnId, pb};
 pub use reading::{ReadSet, ReadStart};

@@ -7,9 +7,15 @@ use super::admission::{Admission, error};
 use super::row_locks::Mode;
 use super::{LeaderState, Ticket, WaitOn, Waiting};
 use crate::apply::{Mutation, StateView, ViewError, meta_of, prepared};
+use crate::config::PREPARED_LOCK_OVERHEAD;
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
 use crate::state::{Record, RecordState};
+
+/// About how much memory the locks of a prepared transaction take at their leaders.
+pub fn prepared_lock_bytes<'a>(anchor: &[u8], keys: impl Iterator<Item = &'a Bytes>) -> u64 {
+    keys.map(|key| (PREPARED_LOCK_OVERHEAD + anchor.len() + key.len()) as u64).sum()
+}
 
 /// Another transaction's stored row lock that conflicts with a mode.
 pub(super) fn stored_row_lock(
@@ -136,8 +142,9 @@ impl LeaderState {
             list.count += 1;
             if !request.only_counts
                 && let Some(record) = view.record(&txn.anchor, txn.id)?
-                && let RecordState::Prepared { description, .. } = record.state
+                && let RecordState::Prepared { description, keys, .. } = record.state
             {
+                list.lock_bytes += prepared_lock_bytes(&txn.anchor, keys.iter());
                 list.txns.push(pb::PreparedTxn { txn: Some(txn.to_pb()), description });
             }
         }

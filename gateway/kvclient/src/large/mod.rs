@@ -40,6 +40,8 @@ pub struct Limits {
     pub file_bytes: usize,
     /// A commit or a load splits a range when it has sent it so many bytes.
     pub split_bytes: usize,
+    /// The most memory of the locks of all prepared transactions (rule P17).
+    pub prepared_lock_bytes: u64,
 }
 
 impl Default for Limits {
@@ -51,6 +53,7 @@ impl Default for Limits {
             part_bytes: 256 << 10,
             file_bytes: 4 << 20,
             split_bytes: 64 << 20,
+            prepared_lock_bytes: 512 << 20,
         }
     }
 }

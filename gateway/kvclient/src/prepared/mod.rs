@@ -52,6 +52,7 @@ impl KvClient {
             match self.sender().round(vec![request], ATTEMPT_TIMEOUT).await.pop() {
                 Some(Ok(range_response::Body::ListPrepared(some))) => {
                     all.count += some.count;
+                    all.lock_bytes += some.lock_bytes;
                     all.txns.extend(some.txns);
                     left.start = end;
                 }

@@ -14,12 +14,13 @@ use quorate_txn::config::{PREPARED_BYTES_MAX, PREPARED_KEY_BYTES_MAX, PREPARED_K
 use quorate_txn::coordinator::promise::{PromiseCoordinator, PromisePlan};
 use quorate_txn::coordinator::{AbortReason, Outcome};
 use quorate_txn::keys::{self, KeySpan, SystemClass, next_key, table_and_index};
+use quorate_txn::leader::prepared_lock_bytes;
 use quorate_txn::state::TxnMeta;
 use quorate_txn::step::{Action, Input};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::oneshot;
 
-use super::names::{anchor_of, name_of};
+use super::names::{all_anchors, anchor_of, name_of};
 use crate::buffer::SpilledWrites;
 use crate::commit::{Driver, Machine, Reached};
 use crate::intent::{Hold, Intent, since_first_read};
@@ -27,6 +28,9 @@ use crate::large::Parents;
 use crate::table_locks::{TableLock, locks_to_pb};
 use crate::written::rows_in;
 use crate::{KvClient, Txn, errors, runtime};
+
+/// A transaction whose locks take no more memory is limited by the number of transactions alone.
+const SMALL_LOCK_BYTES: u64 = 64 << 10;
 
 impl Machine for PromiseCoordinator {
     const SHARES_CALLS: bool = false;
@@ -181,12 +185,33 @@ impl Preparation {
         self.description.catalog_version = catalog_version;
     }
 
+    /// Locks stay in the memory of their leaders for days, and one node may lead all their ranges.
+    async fn check_memory(&self) -> SqlResult<()> {
+        let PromisePlan { txn, writes, row_locks, .. } = &self.plan;
+        let needed = prepared_lock_bytes(&txn.anchor, writes.iter().map(|write| &write.key))
+            + prepared_lock_bytes(&txn.anchor, row_locks.iter().map(|lock| &lock.key));
+        if needed <= SMALL_LOCK_BYTES {
+            return Ok(());
+        }
+        let taken = self.kv.list_anchors(all_anchors(), false).await?.lock_bytes;
+        let limit = self.kv.large.limits().prepared_lock_bytes;
+        if taken + needed <= limit {
+            return Ok(());
+        }
+        let detail = format!("They take {taken} of {limit} bytes, and this one needs {needed}.");
+        let message = "out of memory for the locks of prepared transactions";
+        Err(SqlError::new(SqlState::OUT_OF_MEMORY, message)
+            .with_detail(detail)
+            .with_hint("Commit or roll back transactions that pg_prepared_xacts lists."))
+    }
+
     /// Prepares the transaction. `start` and `hold` are those of a commit (rule P6). The work goes
     /// on if the caller stops waiting.
     ///
     /// # Errors
-    /// As for a commit, and `42710` if the name is in use.
+    /// As for a commit, `42710` if the name is in use, and `53200` if there are too many locks.
     pub async fn promise(self, start: Timestamp, hold: Hold) -> SqlResult<()> {
+        self.check_memory().await?;
         let Self { kv, mut plan, mut description, times_off } = self;
         let _waited_for = kv.commits_waited_for.token();
         description.prepared_at = kv.clock().physical().0;
@@ -230,8 +255,35 @@ fn in_use(reason: &AbortReason) -> Option<SqlError> {
 #[cfg(test)]
 mod tests {
     use pb::LockMode::{KeyShare, NoKeyUpdate, Share, Update};
+    use quorate_catalog::kv::{KvTxn as _, WriteOp};
 
     use super::*;
+    use crate::large::Limits;
+
+    /// Prepares the writes of so many rows of a table.
+    async fn prepare(kv: &Arc<KvClient>, table: u64, rows: u8) -> SqlResult<()> {
+        let txn = Txn::begin(kv.clone(), true);
+        for row in 0..rows {
+            let key = Bytes::from([&keys::index_prefix(table, 1)[..], &[row]].concat());
+            txn.write(WriteOp::put(key, "v"))?;
+        }
+        let preparation = txn.preparation(&table.to_string(), (ObjectId(1), ObjectId(1)))?;
+        preparation.promise(kv.clock().now(), Arc::new(())).await
+    }
+
+    #[tokio::test]
+    async fn the_locks_of_all_prepared_transactions_are_limited() {
+        let (_node, kv) = crate::tests::cluster();
+        kv.large.set_limits(Limits { prepared_lock_bytes: 200 << 10, ..Limits::default() });
+        prepare(&kv, 1, 200).await.unwrap();
+        prepare(&kv, 2, 200).await.unwrap();
+        assert_eq!(prepare(&kv, 3, 200).await.unwrap_err().sqlstate, SqlState::OUT_OF_MEMORY);
+        prepare(&kv, 4, 100).await.expect("a small one is not refused");
+        for name in ["1", "4"] {
+            kv.finish_prepared(kv.prepared_named(name).await.unwrap(), false).await.unwrap();
+        }
+        prepare(&kv, 3, 200).await.unwrap();
+    }
 
     #[test]
     fn a_row_keeps_the_strongest_lock_that_its_write_does_not_replace() {
