@@ -5,13 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use quorate_catalog::kv::{KvTxn as _, ScanPage, ScanRequest, Span};
+use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{range_request, range_response};
 use quorate_proto::{Timestamp, pb};
-use quorate_types::error::SqlError;
+use quorate_txn::keys::next_key;
+use quorate_types::error::{SqlError, SqlState};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::sender::Outgoing;
+use super::sender::{Failure, Outgoing};
 use super::txn::Txn;
+use crate::prepared::names::holder_of;
 use crate::{KvClient, runtime};
 
 /// The approximate size limit of a page.
@@ -150,6 +153,40 @@ impl Txn {
             }
         }
         Ok(pages.into_iter().flatten().collect())
+    }
+
+    /// Reads a page in ascending order. A row that a prepared transaction has committed without
+    /// room to write it (rule S10) is no error: it ends the page, with an empty value.
+    ///
+    /// # Errors
+    /// As for any read.
+    pub async fn scan_upto_unwritten(&self, req: ScanRequest) -> Result<ScanPage, SqlError> {
+        let refusal = match self.scan(req.clone()).await {
+            Err(error) if error.sqlstate == SqlState::DISK_FULL => error,
+            page => return page,
+        };
+        let (request, ..) =
+            self.page_request(&req, Bytes::new(), Past::default(), PAGE_BYTES).await?;
+        let key = match self.read_round(vec![request]).await?.pop() {
+            Some(Err(Failure::Range(pb::RangeError { kind: Some(Kind::Locked(lock)), .. })))
+                if holder_of(&lock).is_some() =>
+            {
+                lock.key
+            }
+            _ => return Err(refusal),
+        };
+        let end = req.span.end.clone();
+        let span = Span::new(req.span.start.clone(), key.clone());
+        let mut page = self.scan(ScanRequest { span, ..req }).await?;
+        let rest = match page.resume.take() {
+            Some(rest) => rest.start,
+            None if page.rows.is_empty() => {
+                page.rows.push((key.clone(), Bytes::new()));
+                next_key(&key)
+            }
+            None => key,
+        };
+        Ok(ScanPage { resume: Some(Span::new(rest, end)), ..page })
     }
 
     /// Reads one page of raw rows or program output from storage, and returns it with its read

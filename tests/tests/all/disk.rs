@@ -131,6 +131,37 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_table_is_freed_although_its_prepared_rows_have_no_room() {
+    let _permit = permit::light().await;
+    let Some(disk) = Disk::mount() else { return };
+    let reserve = RESERVE_BYTES.to_string();
+    let args = ["--replicas", "1", "--disk-reserve", &reserve].map(str::to_owned).to_vec();
+    let base = Some(disk.path.clone());
+    let cluster = Cluster::start(Options { nodes: 1, args, base, ..Options::default() }).await;
+    let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
+    let load = "CREATE TABLE large AS \
+                SELECT g AS id, repeat(string_agg(md5(g || '-' || h), ''), 4) AS t \
+                FROM generate_series(1, 400) g, generate_series(1, 500) h GROUP BY g";
+    let prepare = "BEGIN; DELETE FROM large; PREPARE TRANSACTION 'p'";
+    for sql in ["CREATE TABLE small (id int4)", load, prepare] {
+        client.batch_execute(sql).await.expect(sql);
+    }
+    disk.fill(RESERVE_BYTES / 2);
+    wait_until_async("a write is refused", PATIENCE, async || {
+        client.batch_execute("INSERT INTO small VALUES (1)").await.is_err()
+    })
+    .await;
+    client.batch_execute("COMMIT PREPARED 'p'").await.expect("no disk refuses a verdict");
+    let unread = client.batch_execute("SELECT count(*) FROM large").await.expect_err("no room");
+    assert_eq!(sqlstate(&unread), "53100");
+    let enough = disk.free() + (2 << 20);
+    for cure in ["DROP TABLE large", "FREE DROPPED STORAGE"] {
+        client.batch_execute(cure).await.expect(cure);
+    }
+    wait_until_async("the space comes back", PATIENCE, async || disk.free() > enough).await;
+}
+
 /// The state of node 3 in `SHOW NODES`.
 async fn state_of_third(client: &tokio_postgres::Client) -> String {
     let nodes = client.query("SHOW NODES", &[]).await.unwrap_or_default();

@@ -69,6 +69,15 @@ impl LeaderState {
         self.table.pushable_behind(key, id)
     }
 
+    /// The first prepared transaction with locks in a span, and those of them that fit into a
+    /// command.
+    pub fn first_prepared_in(&self, span: &KeySpan) -> Option<(TxnId, Vec<Bytes>)> {
+        let first = self.table.keys_in(span).find(|key| self.table.is_pushable_at(key))?;
+        let id = self.table.held(first)?.0.id;
+        let behind = self.locks_behind(first, id).into_iter().filter(|key| span.contains(key));
+        Some((id, std::iter::once(first.clone()).chain(behind).collect()))
+    }
+
     /// The last timestamp whose events fail a check. A prepared transaction has validated long
     /// before its commit timestamp, so it may have missed a committer whose timestamp is lower.
     /// That committer has to find it.

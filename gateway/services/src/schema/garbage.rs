@@ -496,10 +496,14 @@ impl SchemaChanger {
             let first_row =
                 |gap: &Span| ScanRequest { rows_max: Some(1), ..ScanRequest::all(gap.clone()) };
             let txn = Arc::new(Txn::begin(self.kv.clone(), true));
-            for (gap, page) in
-                some.iter().zip(txn.scan_each(some.iter().map(first_row).collect()).await)
-            {
-                let page = page?;
+            let pages = txn.clone().scan_each(some.iter().map(first_row).collect()).await;
+            for (gap, page) in some.iter().zip(pages) {
+                let page = match page {
+                    Err(error) if error.sqlstate == SqlState::DISK_FULL => {
+                        txn.scan_upto_unwritten(first_row(gap)).await?
+                    }
+                    page => page?,
+                };
                 // A block may use a sequence that is not in the catalog yet.
                 let row = page.rows.first().filter(|(key, _)| !is_sequence_value(key));
                 let Some((span, is_used)) = row.and_then(|(key, _)| known.around(key)) else {

@@ -139,6 +139,29 @@ async fn the_values_of_prepared_locks_need_room_too() {
     }
 }
 
+#[tokio::test]
+async fn prepared_locks_go_with_their_dropped_table_without_room() {
+    let (mut bench, space, guard) = bench_on_disk(10_000 * MIB).await;
+    let row = |name| pb::Write { value: vec![7; 2 << 20].into(), ..put(name, bench.now()) };
+    let prepare = pb::PrepareRequest {
+        txn: Some(meta(11, "z", bench.now())),
+        writes: vec![row("e"), row("f"), row("h")],
+        record: pb::RecordKind::NoRecord.into(),
+        is_pushable: true,
+        ..Default::default()
+    };
+    assert!(matches!(bench.carry_out(Ask::Prepare(prepare)).await, Answer::Prepare(_)));
+    space.set(30 * MIB);
+    guard.poll().expect("no disk");
+    let clear =
+        pb::ClearSpanRequest { start: key("e"), end: key("g"), unused_since: 1, at_once: false };
+    let is_clear = Answer::ClearSpan(pb::ClearSpanResponse { is_clear: true });
+    assert_eq!(bench.carry_out(Ask::ClearSpan(clear)).await, is_clear);
+    let core = bench.replica.core.lock();
+    let leader = core.leader.as_ref().expect("it leads");
+    assert_eq!(["e", "f", "h"].map(|name| leader.has_lock_at(&key(name))), [false, false, true]);
+}
+
 #[test]
 fn a_write_that_is_admitted_by_its_size_is_found() {
     assert_found("S10", Bug::EffectsUnweighed, a_part_stays_charged_until_it_is_resolved);
