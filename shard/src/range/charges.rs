@@ -15,6 +15,8 @@ pub(super) type Place = (RangeId, Bytes);
 #[derive(Debug, Default)]
 struct Charge {
     bytes: u64,
+    /// For the parts of an earlier leader. No request replaces it.
+    inherited: u64,
     /// The requests for it that have not been answered.
     requests: usize,
 }
@@ -25,16 +27,20 @@ pub(crate) struct Charges(Mutex<BTreeMap<Place, Charge>>);
 
 impl Charges {
     pub fn total(&self) -> u64 {
-        self.0.lock().values().map(|charge| charge.bytes).sum()
+        self.0.lock().values().map(|charge| charge.bytes + charge.inherited).sum()
     }
 
     pub(super) fn places(&self) -> Vec<Place> {
         self.0.lock().keys().cloned().collect()
     }
 
-    /// Charges what a new leader's parts can replace at most.
-    pub(super) fn inherit(&self, range: RangeId, range_bytes: u64) {
-        self.0.lock().entry((range, Bytes::new())).or_default().bytes = WRITTEN_TIMES * range_bytes;
+    /// Charges the parts that a new leader finds: their own bytes, and the range's, which they can
+    /// replace at most.
+    pub(super) fn inherit(&self, range: RangeId, part_bytes: u64, range_bytes: u64) {
+        let mut charges = self.0.lock();
+        let charge = charges.entry((range, Bytes::new())).or_default();
+        charge.bytes = WRITTEN_TIMES * range_bytes;
+        charge.inherited = WRITTEN_TIMES * part_bytes;
     }
 
     /// Charges a request. A retry replaces the charge of its first copy.

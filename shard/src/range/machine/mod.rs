@@ -213,12 +213,16 @@ impl Machine {
         let node = self.replica.node.clone();
         let snapshot = node.engine.snapshot();
         match read_locks(&*snapshot, &span) {
-            Ok(locks) => {
+            Ok((locks, part_bytes)) => {
                 let mut leader = LeaderState::new(term, node.clock.monotonic());
                 if !Bug::LocksNotRebuilt.is_injected() {
                     leader.rebuild(locks);
                 }
+                let has_parts = leader.has_parts();
                 self.replica.core.lock().leader = Some(leader);
+                if has_parts {
+                    node.charges.inherit(self.replica.range, part_bytes, state.bytes);
+                }
             }
             Err(why) => {
                 node.events.failed(Some(self.replica.range), &why);
@@ -401,9 +405,6 @@ impl RangeMachine for Machine {
                         leader.rows.take_over(&split_off, now);
                     }
                     self.replica.begin_grace(leader, state, grace.max(grace_of_left));
-                    if leader.has_parts() {
-                        self.node().charges.inherit(self.replica.range, state.bytes);
-                    }
                     leader.ready(max_read_ts, clock);
                 }
                 self.node().events.routes_changed();

@@ -5,7 +5,8 @@ use quorate_txn::keys::{SystemClass, system_key};
 use quorate_txn::state::Verdict;
 
 use super::*;
-use crate::disk::{Reserve, SetSpace};
+use crate::disk::{Reserve, SetSpace, WRITTEN_TIMES};
+use crate::raft::RoleEvent;
 
 const MIB: u64 = 1 << 20;
 /// Deletes leave 37.5 MiB of it, and changes of the system's keys 25 MiB.
@@ -86,6 +87,19 @@ async fn a_part_stays_charged_until_it_is_resolved() {
     };
     bench.carry_out(Ask::Resolve(abort)).await;
     assert!(is_admitted(&mut bench, 13, third).await);
+}
+
+#[test]
+fn a_new_leader_charges_the_values_of_the_parts_that_it_finds() {
+    let mut alone = Alone::new();
+    let row = pb::LoggedWrite { value: vec![7; 1 << 20].into(), ..logged("b") };
+    let Command::Prepare(prepare) = prepare_command(1, "z", "a") else { panic!("a prepare") };
+    let part = Some(quorate_txn::part::pack(vec![logged("a"), row]));
+    let command = Command::Prepare(pb::PrepareCommand { part, ..prepare });
+    let version = alone.replica.descriptor().epoch.unwrap_or_default().version;
+    assert!(matches!(alone.run(5, version, command), Answer::Prepare(_)));
+    alone.machine.role_changed(RoleEvent::CaughtUp { term: 6 }, &alone.state);
+    assert!(alone.ranges.charges.total() > WRITTEN_TIMES * MIB);
 }
 
 #[tokio::test]
