@@ -146,24 +146,43 @@ impl<'a> Step<'a> {
         self.run(link, &sql).await.map(drop)
     }
 
+    /// The statement that locks the row of the gate, and those that follow the ticket. They may
+    /// write the row and ask for a stronger mode, which must not hide the loss of the lock.
+    fn use_of_row(&mut self) -> (String, Vec<String>) {
+        let select = |mode: &str| format!("SELECT id FROM {GATES} WHERE id = 0 FOR {mode}");
+        let update = format!("UPDATE {GATES} SET id = id WHERE id = 0");
+        // Above READ COMMITTED, an UPDATE does not move the snapshot.
+        let may_update_first = self.level == Isolation::ReadCommitted;
+        match self.rng.random_range(0..8) {
+            0 => (select("UPDATE"), vec![update]),
+            1 => (select("NO KEY UPDATE"), vec![select("UPDATE")]),
+            2 if may_update_first => (update, Vec::new()),
+            3 if may_update_first => (update, vec![select("UPDATE")]),
+            _ => (select("UPDATE"), Vec::new()),
+        }
+    }
+
     async fn draw_ticket(&mut self, link: &mut impl Link) -> Result<(), Failure> {
-        let locks = [
-            String::from("SELECT pg_advisory_xact_lock(7301)"),
-            format!("SELECT id FROM {GATES} WHERE id = 0 FOR UPDATE"),
-            format!("LOCK TABLE {GATES} IN SHARE ROW EXCLUSIVE MODE"),
-        ];
-        let gate = self.rng.random_range(0..locks.len());
+        let gate: u8 = self.rng.random_range(0..3);
         // At REPEATABLE READ, PostgreSQL keeps the snapshot from before the lock.
         if !self.workload.setting.is_quorate && self.level == Isolation::RepeatableRead {
             self.level = Isolation::ReadCommitted;
         }
+        let (lock, afterwards) = match gate {
+            0 => (String::from("SELECT pg_advisory_xact_lock(7301)"), Vec::new()),
+            1 => self.use_of_row(),
+            _ => (format!("LOCK TABLE {GATES} IN SHARE ROW EXCLUSIVE MODE"), Vec::new()),
+        };
         self.begin(link, false).await?;
         link.run("SELECT 1").await?;
-        self.run(link, &locks[gate]).await?;
+        self.run(link, &lock).await?;
         let last = format!("SELECT coalesce(max(number), 0) FROM {TICKETS} WHERE gate = {gate}");
         let next = self.number(link, &last).await? + 1;
         self.linger(link).await?;
         self.run(link, &format!("INSERT INTO {TICKETS} VALUES ({gate}, {next})")).await?;
+        for sql in afterwards {
+            self.run(link, &sql).await?;
+        }
         self.commit(link).await
     }
 
