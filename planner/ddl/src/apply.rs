@@ -3,7 +3,7 @@
 use quorate_bind::SystemTables;
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::store::codec::{self, Definition};
-use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, TableDef, TypeDef};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult};
 
@@ -96,10 +96,10 @@ impl DdlOp {
             extensions::change::forget_privileges(catalog, &mut change)?;
             extensions::members::check_cron_stays(catalog, &change)?;
         }
+        follow_row_types(self.field_effect(), catalog, &mut change)?;
         if matches!(self, Self::Table(_) | Self::View(_) | Self::Type(_)) {
             check_rows_last(catalog, &change)?;
         }
-        follow_row_types(self.field_effect(), catalog, &mut change)?;
         leave_altered_alone(catalog, &change)?;
         if self.changes_meaning() {
             raise_version(catalog, &mut change);
@@ -108,18 +108,27 @@ impl DdlOp {
     }
 }
 
-/// Refuses a permanent table or type that stores rows of a temporary table. A backup would lack
-/// that table, and could not be restored.
+/// Refuses to let a permanent table or type begin to store rows of a temporary table. A backup
+/// would lack that table, and could not be restored. One of an earlier release may do so already.
 fn check_rows_last(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<()> {
+    let of_table = |def: &TableDef| {
+        Vec::from_iter(def.columns.iter().flat_map(|column| catalog.tables_in(column.ty)))
+    };
+    let of_type = |def: &TypeDef| Vec::from_iter(catalog.tables_in(def.ty()));
     for write in &change.writes {
-        let (name, types) = match codec::definition_in(write)? {
+        let (name, stored, known) = match codec::definition_in(write)? {
             Some(Definition::Table(def)) => {
-                (def.name.clone(), Vec::from_iter(def.columns.iter().map(|column| column.ty)))
+                let known = catalog.table_by_id(def.id).map(|old| of_table(old));
+                (def.name.clone(), of_table(&def), known)
             }
-            Some(Definition::Type(def)) => (def.name.clone(), vec![def.ty()]),
+            Some(Definition::Type(def)) => {
+                let known = catalog.type_by_id(def.id).map(|old| of_type(old));
+                (def.name.clone(), of_type(&def), known)
+            }
             _ => continue,
         };
-        let ids = types.into_iter().flat_map(|ty| catalog.tables_in(ty));
+        let known = known.unwrap_or_default();
+        let ids = stored.into_iter().filter(|id| !known.contains(id));
         let mut tables = ids.filter_map(|id| catalog.table_by_id(id));
         if !is_temporary(name.schema()) && tables.any(|table| is_temporary(table.name.schema())) {
             let what = format!("storing rows of a temporary table in \"{}\"", name.local());
