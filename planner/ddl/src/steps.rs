@@ -49,6 +49,8 @@ pub enum Step {
     Convert(DatabaseName),
     /// Finds the stored values in a database that an earlier release has computed differently.
     ReviewMeanings(DatabaseName),
+    /// Qualifies the names before subscripts in the definitions of a database.
+    QualifySubscripts(DatabaseName),
     /// The upgrade to format 24: default privileges go from roles to databases.
     MoveDefaults,
     /// The upgrade to format 36: listed objects get rows of their own, with these ids.
@@ -63,7 +65,9 @@ impl Step {
     /// The database whose catalog the step is applied to; `None` for the whole catalog.
     pub fn database(&self) -> Option<&DatabaseName> {
         match self {
-            Self::Convert(database) | Self::ReviewMeanings(database) => Some(database),
+            Self::Convert(database)
+            | Self::ReviewMeanings(database)
+            | Self::QualifySubscripts(database) => Some(database),
             _ => None,
         }
     }
@@ -89,6 +93,9 @@ impl Step {
                 change.writes.extend(kept_in(&home, finishing.writes.split_off(known))?);
             }
             Self::Convert(_) => conversion::convert(catalog, system, &mut change)?,
+            Self::QualifySubscripts(_) => {
+                conversion::subscripts::qualify(catalog, system, &mut change)?;
+            }
             _ => {}
         }
         Ok(change)
@@ -123,7 +130,7 @@ impl Step {
                 Ok(())
             }
             Self::ReviewMeanings(_) => conversion::meanings::review(catalog, &mut change),
-            Self::Convert(_) => Ok(()),
+            Self::Convert(_) | Self::QualifySubscripts(_) => Ok(()),
         }?;
         match self {
             Self::Finish(_) | Self::TakeBack(_) => {

@@ -13,7 +13,7 @@ use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::{FIRST, On, Rights};
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId, meanings};
 use quorate_planner::ddl::indexes::{IndexOp, reindex};
-use quorate_planner::ddl::{DdlOp, Step, earlier_changes};
+use quorate_planner::ddl::{DdlOp, Step, earlier_changes, has_bare_subscripts};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::{Feature, OLDEST_FORMAT};
 
@@ -36,6 +36,9 @@ pub struct Upgrade {
     has_older_grants: AtomicBool,
     /// An earlier upgrade may have changed what routines call, which has not been logged yet.
     has_older_routines: AtomicBool,
+    /// The names before subscripts have been qualified. No definition records that, so each gateway
+    /// looks once.
+    has_qualified: AtomicBool,
 }
 
 /// A table to repair. One that cannot be counts as a failure of its primary index.
@@ -147,6 +150,7 @@ impl SchemaChanger {
             let first = self.cluster.allocate_ids(count).await?;
             self.take_step(Step::ConvertEntries(first..first + count)).await?;
         }
+        self.qualify_subscripts().await?;
         let reviews = has_older_meanings(&self.catalog.current())
             && self.cluster.has(meanings::NEWEST).await?;
         if !reviews && !is_pending(&self.catalog.current(), &failed)
@@ -169,6 +173,40 @@ impl SchemaChanger {
             note(self.rebuild_stale(&home, &mut failed).await?);
         }
         Ok(warnings)
+    }
+
+    /// Like [`Self::upgrade`], after a restore has brought definitions.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub async fn upgrade_restored(self: &Arc<Self>) -> Result<Vec<SqlError>, SqlError> {
+        self.catalog.refresh().await?;
+        let running = self.upgrade.failed.lock().await;
+        self.upgrade.has_qualified.store(false, Ordering::Relaxed);
+        drop(running);
+        self.upgrade().await
+    }
+
+    async fn qualify_subscripts(self: &Arc<Self>) -> Result<(), SqlError> {
+        if self.upgrade.has_qualified.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let whole = self.catalog.current();
+        // Until the format has risen, an older node may store more such names.
+        let is_final = whole.version() > 0 && self.cluster.is_known_to_have(Feature::Corrections);
+        if has_bare_subscripts(&whole) {
+            if !self.cluster.has(Feature::Corrections).await? {
+                return Ok(());
+            }
+            for home in databases(&whole) {
+                if has_bare_subscripts(&whole.of(&home)) {
+                    self.take_step(Step::QualifySubscripts(home)).await?;
+                }
+            }
+        }
+        let is_busy = whole.tables().any(|table| table.before.is_some() || table.held);
+        self.upgrade.has_qualified.store(is_final && !is_busy, Ordering::Relaxed);
+        Ok(())
     }
 
     async fn rebuild_stale(

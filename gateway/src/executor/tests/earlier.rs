@@ -1,7 +1,8 @@
 //! Definitions as other releases have stored them.
 
 use quorate_kvclient::internal::write_all;
-use quorate_planner::catalog::store::codec::{put_table, put_version, put_view};
+use quorate_planner::catalog::routines::RoutineDef;
+use quorate_planner::catalog::store::codec::{put_routine, put_table, put_version, put_view};
 use quorate_planner::catalog::views::ViewDef;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::SqlState;
@@ -71,4 +72,90 @@ async fn a_copy_keeps_the_vector_type_of_a_column() {
     let catalog = session.gateway.catalog().refresh().await.unwrap();
     let type_in = |home| catalog.of(&home).view(&QualifiedName::public("v")).unwrap().columns[0].ty;
     assert_eq!(type_in(Some("d".into())), type_in(None));
+}
+
+fn table_named(catalog: &CatalogSnapshot, name: &str) -> TableDef {
+    TableDef::clone(catalog.table(&QualifiedName::public(name)).unwrap())
+}
+
+#[tokio::test]
+async fn the_upgrade_qualifies_the_names_before_subscripts() {
+    let (_, _, mut session) = cluster();
+    let gateway = session.gateway.clone();
+    let sql = "CREATE TABLE a (ar int[]); CREATE TABLE b (n int); INSERT INTO b VALUES (1); \
+        CREATE FUNCTION head(ar int[]) RETURNS int RETURN (SELECT ar[1] FROM b); \
+        CREATE POLICY p ON a USING (ar[1] = (SELECT ar[2] FROM b)); \
+        CREATE VIEW v AS SELECT (SELECT ar[1] FROM b) AS n FROM a";
+    rows(&mut session, sql).await;
+    overwrite(&gateway, |catalog| {
+        let mut def = RoutineDef::clone(catalog.routines().next().unwrap());
+        def.body = def.body.replace("($1)[", "ar[");
+        put_routine(&def).unwrap()
+    })
+    .await;
+    overwrite(&gateway, |catalog| {
+        let mut table = table_named(catalog, "a");
+        let policy = &mut table.rules.policies[0];
+        policy.using = policy.using.as_ref().map(|sql| sql.replace("a.ar[", "ar["));
+        put_table(&table).unwrap()
+    })
+    .await;
+    overwrite(&gateway, |catalog| {
+        let mut view = ViewDef::clone(catalog.view(&QualifiedName::public("v")).unwrap());
+        view.sql = view.sql.replace("a.ar[", "ar[");
+        put_view(&view).unwrap()
+    })
+    .await;
+    gateway.schema.upgrade().await.unwrap();
+    for sql in [
+        "SELECT FROM pg_policies WHERE strpos(qual, 'a.ar[2]') > 0",
+        "SELECT WHERE strpos(pg_get_viewdef('v'), 'a.ar[1]') > 0",
+    ] {
+        assert_eq!(rows(&mut session, sql).await, 1, "{sql}");
+    }
+    rows(&mut session, "ALTER TABLE b ADD ar int[] DEFAULT '{9}'").await;
+    assert_eq!(rows(&mut session, "SELECT WHERE head('{3}') = 3").await, 1);
+}
+
+#[tokio::test]
+async fn the_upgrade_rebuilds_an_index_whose_routine_is_parsed_differently() {
+    let (_, _, mut session) = cluster();
+    let gateway = session.gateway.clone();
+    let sql = "CREATE TABLE t (a int); \
+        CREATE FUNCTION gap(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT @ $1 - 10'; \
+        CREATE INDEX gaps ON t (gap(a))";
+    for statement in sql.split("; ") {
+        rows(&mut session, statement).await;
+    }
+    overwrite(&gateway, |catalog| {
+        let mut table = table_named(catalog, "t");
+        table.recorded_formats().for_each(|format| *format = 43);
+        put_table(&table).unwrap()
+    })
+    .await;
+    let warnings = gateway.schema.upgrade().await.unwrap();
+    assert!(warnings.iter().any(|warning| warning.message.contains("gaps is rebuilt")));
+}
+
+#[tokio::test]
+async fn a_table_that_has_rows_of_a_temporary_one_can_be_altered() {
+    let (_, _, mut session) = cluster();
+    let sql = "CREATE TEMP TABLE short (a int); CREATE TYPE pg_temp.pair AS (x int); \
+        CREATE TABLE lasting (p pg_temp.pair, r int)";
+    for statement in sql.split("; ") {
+        rows(&mut session, statement).await;
+    }
+    let sql = "ALTER TYPE pg_temp.pair ADD ATTRIBUTE r short";
+    let error = together(&mut session, false, sql).await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
+    overwrite(&session.gateway.clone(), |catalog| {
+        let short = catalog.tables().find(|table| table.name.local() == "short").unwrap();
+        let mut table = table_named(catalog, "lasting");
+        let column = table.columns.iter_mut().find(|column| column.name == "r").unwrap();
+        column.ty = short.row_type().ty();
+        put_table(&table).unwrap()
+    })
+    .await;
+    rows(&mut session, "ALTER TABLE lasting ADD n int").await;
+    rows(&mut session, "ALTER TABLE lasting DROP r").await;
 }

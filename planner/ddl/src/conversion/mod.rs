@@ -2,6 +2,8 @@
 
 pub(crate) mod meanings;
 mod old_bodies;
+mod regrouped;
+pub(crate) mod subscripts;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -110,6 +112,18 @@ impl Conversion<'_> {
             let resolved = build.resolver().expression(sql, table, role);
             resolved.or_else(|error| build.repaired(sql, table, role).ok_or(error))
         })?;
+        if matches!(role, Role::PartitionKey | Role::Generated(_))
+            && let Some(word) = regrouped::in_text(sql)
+        {
+            let name = object.sql();
+            let message =
+                format!("the rows of {name} may have been written with another meaning of {word}");
+            self.warnings.push(
+                SqlError::new(SqlState::WARNING, message)
+                    .with_detail(format!("Every writer now computes {resolved}."))
+                    .with_hint("UPDATE computes them again."),
+            );
+        }
         // Indexes are rebuilt, but rows stay where and as they are.
         if matches!(role, Role::PartitionKey | Role::Generated(_))
             && parse(&resolved).is_ok_and(|expr| with_settings_parts(&expr).is_some())
@@ -155,6 +169,7 @@ impl Conversion<'_> {
                 index.stale |= parts.any(|part| {
                     let bound = build.plain().over_row(table, &[(&part.name, None)], "an index");
                     bound.is_ok_and(|bound| may_have_differed(&bound.bound.1[0]))
+                        || regrouped::in_text(&part.name).is_some()
                 });
             }
             store::change::changed(new, change)?;
