@@ -34,7 +34,7 @@ use super::publish::check_names;
 use super::schedules::Schedules;
 use super::selection::select;
 use super::store::{self, Store};
-use super::table_load::TableLoad;
+use super::table_load::{TableLoad, fill_index};
 use super::{PARALLEL, Summary};
 
 /// The most tokens of a transaction.
@@ -76,15 +76,42 @@ fn renumbered((table, id): (&TableBackup, ObjectId)) -> TableDef {
 /// In the backup's own cluster, those of a table that still exists stay.
 fn add_namesakes(
     renumbering: &mut Renumbering,
-    saved: &[TableDef],
+    (saved, copies): (&[TableDef], &[TableDef]),
     (target, is_origin): (&CatalogSnapshot, bool),
 ) {
+    prefer_originals(renumbering, (saved, copies), (target, is_origin));
     for old in saved {
         let Some(new) = target.table(&old.name) else { continue };
         let is_own = is_origin
             && (target.table_by_id(old.id).is_some() || saved.iter().any(|of| of.id == new.id));
         if !is_own {
             renumbering.objects.entry(old.id).or_insert(new.id);
+        }
+    }
+}
+
+/// Leaves the values that name a table with the table of that name, if its copy has another name.
+/// They follow the copy only if there is no such table.
+fn prefer_originals(
+    renumbering: &mut Renumbering,
+    (saved, copies): (&[TableDef], &[TableDef]),
+    (target, is_origin): (&CatalogSnapshot, bool),
+) {
+    for old in saved {
+        let Some(id) = renumbering.objects.get(&old.id).copied() else { continue };
+        if !copies.iter().any(|copy| copy.id == id && copy.name.local() != old.name.local()) {
+            continue;
+        }
+        if is_origin && target.table_by_id(old.id).is_some() {
+            let owned =
+                target.sequences().filter(|def| def.owner.is_some_and(|(of, _)| of == old.id));
+            for kept in owned.map(|def| def.id).chain([old.id]) {
+                renumbering.objects.remove(&kept);
+            }
+        } else if let Some(namesake) = target.table(&old.name)
+            && !(is_origin && saved.iter().any(|of| of.id == namesake.id))
+        {
+            renumbering.objects.insert(old.id, namesake.id);
         }
     }
 }
@@ -181,7 +208,7 @@ impl Restores {
             others.copied_into(&catalog, next, renumbering, &mut definitions)?;
         sharding::rejoin(&catalog, &mut definitions)?;
         unbind_queries(&tables, &mut definitions, matches!(wanted, Restored::Tables(_)));
-        add_namesakes(&mut renumbering, &saved, (&*target, is_origin));
+        add_namesakes(&mut renumbering, (&saved, &definitions), (&*target, is_origin));
         let oids = Arc::new(renumbering.oids(tables.iter().map(|table| &table.definition)));
         warnings.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
@@ -205,6 +232,7 @@ impl Restores {
             true => import.write_all(&tables, &definitions).await?,
             false => import.write_merged(&chain, &tables, &definitions).await?,
         }
+        import.fill_constraints(&definitions).await?;
         summary.rows = import.written.load(Ordering::Relaxed);
         summary.bytes = chain.bytes();
         import.unsplit(&tables, &definitions).await?;
@@ -222,7 +250,7 @@ impl Restores {
         });
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
         // A backup of an earlier release has its definitions as they were written.
-        warnings.extend(self.schema.upgrade().await.unwrap_or_else(|error| vec![error]));
+        warnings.extend(self.schema.upgrade_restored().await.unwrap_or_else(|error| vec![error]));
         // The tables are restored even if their statistics or a schedule fail.
         warnings.extend(self.restore_statistics(&tables, first).await.err());
         for schedule in schedules {
@@ -288,6 +316,28 @@ impl Import {
     pub(super) fn load(&self, table: &TableDef) -> Arc<TableLoad> {
         let renumbered = Renumbered::new(table, &self.oids).ok().flatten();
         TableLoad::new(&self.restores.kv, table, self.ingests, renumbered)
+    }
+
+    /// Gives the postponed indexes that are constraints their entries, once all rows are there. So
+    /// they refuse duplicates from the moment that their tables are visible.
+    async fn fill_constraints(&self, tables: &[TableDef]) -> Result<(), SqlError> {
+        for table in tables {
+            for (place, index) in table.indexes.iter().enumerate().skip(1) {
+                if !(index.stale && (index.is_declared_unique() || index.exclusion.is_some())) {
+                    continue;
+                }
+                self.restores.markers.check(&self.marker).await?;
+                let mut filled = table.clone();
+                filled.indexes[place].stale = false;
+                let filled = Arc::new(without_postponed(&filled));
+                let (catalog, _) = self.catalog.beside(&table.name);
+                // The upgrade warns of an index that cannot be built.
+                if let Ok(backfill) = self.restores.planner.backfill(&filled, &catalog) {
+                    fill_index(&self.restores.kv, (table, index), backfill).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Recreates the range boundaries. A range that cannot be split now is split later by size.

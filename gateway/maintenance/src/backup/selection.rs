@@ -79,7 +79,9 @@ fn select_tables(
         // The views belong to the tables with the old names.
         others.views.clear();
     }
-    others.only_for(&Vec::from_iter(tables.iter().map(|table| &table.definition)));
+    let selected = Vec::from_iter(tables.iter().map(|table| &table.definition));
+    others.drop_casts_within(target, &selected);
+    others.only_for(&selected);
     // A sequence that no restored table owns is shared with those that use it already.
     let is_owned = |owner| tables.iter().any(|table| table.definition.id == owner);
     others.sequences.retain(|backup| {

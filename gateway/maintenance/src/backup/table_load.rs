@@ -12,13 +12,13 @@ use quorate_kvclient::internal::write_all;
 use quorate_kvclient::large::loading::Loader;
 use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::{IndexId, TableDef};
-use quorate_planner::error::SqlError;
-use quorate_planner::kv::WriteOp;
+use quorate_planner::catalog::{IndexDef, IndexId, TableDef};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::stored_rows::backfill::Backfill;
 use quorate_planner::stored_rows::renumbered::Renumbered;
-use quorate_services::bulk::sources::InMemory;
-use quorate_services::bulk::{self, Page, Sink, Transformation};
+use quorate_services::bulk::sources::{InMemory, Reader, Scan};
+use quorate_services::bulk::{self, Page, Sink, Source, Transformation};
 use quorate_services::jobs;
 use quorate_txn::keys::table_and_index;
 
@@ -79,6 +79,48 @@ impl TableLoad {
             None => Ok(()),
         }
     }
+}
+
+/// Stores the entries of an index for the rows that are stored. Of duplicates, one has the entry.
+/// It ends at an expression that fails: the index is stale, and its rebuild reports both.
+pub(super) async fn fill_index(
+    kv: &Arc<KvClient>,
+    (table, index): (&TableDef, &IndexDef),
+    backfill: Backfill,
+) -> Result<(), SqlError> {
+    let mut source = Scan { left: Unread::new(table.row_spans()), reader: Reader::Newest(kv) };
+    let mut sink = LargeCommits { kv, writes: Vec::new() };
+    while let Some(page) = jobs::unless_canceled(source.next_page()).await? {
+        let writes = match entries_of(&backfill, index, &page).await {
+            Ok(writes) => writes,
+            Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => return Err(error),
+            Err(_) => break,
+        };
+        for write in writes {
+            sink.add(&page, write)?;
+        }
+        sink.end_page(&page).await?;
+        jobs::step(0).await?;
+    }
+    if sink.writes.is_empty() { Ok(()) } else { sink.finish().await }
+}
+
+/// The entries for a page that may have duplicates.
+async fn entries_of(
+    backfill: &Backfill,
+    index: &IndexDef,
+    page: &Page,
+) -> Result<Vec<WriteOp>, SqlError> {
+    let txn = page.reader();
+    match backfill.entries(None, index, &page.rows, &txn).await {
+        Err(error) if error.sqlstate == SqlState::UNIQUE_VIOLATION => {}
+        done => return done,
+    }
+    let mut writes = Vec::new();
+    for row in &page.rows {
+        writes.extend(backfill.entries(None, index, std::slice::from_ref(row), &txn).await?);
+    }
+    Ok(writes)
 }
 
 async fn ingest(loader: Loader) -> Result<(), SqlError> {

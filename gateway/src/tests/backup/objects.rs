@@ -459,3 +459,68 @@ async fn restored_rows_name_the_roles_and_tables_that_are_not_restored_with_them
         assert_eq!(here.ok("SELECT concat_ws(' ', who, what) FROM may").await, ["boss orders"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_temporary_type_of_a_permanent_column_comes_back_with_its_schema() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok(&format!(
+        "CREATE TYPE pg_temp.mood AS ENUM ('ok'); CREATE TABLE t (m pg_temp.mood);
+        INSERT INTO t VALUES ('ok'); BACKUP INTO {url}"
+    ))
+    .await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    let found = "SELECT m::text FROM t, pg_type ty JOIN pg_namespace n ON n.oid = typnamespace
+        WHERE typname = 'mood' AND nspname LIKE 'pg_temp%'";
+    assert_eq!(to.ok(found).await, ["ok"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_brings_the_casts_of_its_new_types() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE TYPE colour AS ENUM ('r');
+        CREATE FUNCTION shown(colour) RETURNS text LANGUAGE sql IMMUTABLE AS $$SELECT 'X'$$;
+        CREATE CAST (colour AS text) WITH FUNCTION shown(colour);
+        CREATE FUNCTION label(c colour) RETURNS text LANGUAGE plpgsql IMMUTABLE
+            AS 'BEGIN RETURN c::text; END';
+        CREATE TABLE t (c colour, l text GENERATED ALWAYS AS (label(c)) STORED)")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    to.ok(&format!("RESTORE TABLE t FROM {url}")).await;
+    assert_eq!(to.ok("INSERT INTO t VALUES ('r') RETURNING l").await, ["X"]);
+
+    from.ok("DROP CAST (colour AS text)").await;
+    from.ok(&format!("RESTORE TABLE t AS u FROM {url}")).await;
+    assert_eq!(from.ok("SELECT 'r'::colour::text").await, ["r"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rows_of_a_copy_beside_a_table_still_name_that_table() {
+    let (here, (_folder, url)) = (cluster(), place());
+    here.ok("CREATE TABLE t (id serial PRIMARY KEY, what regclass);
+        INSERT INTO t (what) VALUES ('t'::regclass), ('t_pkey'::regclass), ('t_id_seq'::regclass)")
+        .await;
+    here.ok(&format!("BACKUP INTO {url}")).await;
+    here.ok(&format!("RESTORE TABLE t AS u FROM {url}")).await;
+    let names = here.ok("SELECT what::text FROM u ORDER BY id").await;
+    assert_eq!(names, ["t", "t_pkey", "t_id_seq"]);
+
+    here.ok("DROP TABLE t").await;
+    here.ok(&format!("RESTORE TABLE t AS v FROM {url}")).await;
+    assert_eq!(here.ok("SELECT what::text FROM v WHERE id = 1").await, ["v"]);
+}
+
+/// The rebuild fails, so the index stays as it was when its table became visible.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_unique_index_refuses_duplicates_before_it_is_rebuilt() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE TABLE t (a int); INSERT INTO t VALUES (1), (2), (3);
+        CREATE FUNCTION f(int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN $1; END';
+        CREATE UNIQUE INDEX ON t (f(a));
+        CREATE OR REPLACE FUNCTION f(int) RETURNS int LANGUAGE plpgsql IMMUTABLE
+            AS 'BEGIN RETURN greatest($1, 2); END'")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    assert_eq!(to.refused("INSERT INTO t VALUES (3)").await.sqlstate, SqlState::UNIQUE_VIOLATION);
+    to.ok("INSERT INTO t VALUES (4)").await;
+}

@@ -1,5 +1,6 @@
 //! Finds or creates the counterparts of definitions in the catalog that they are copied into.
 
+use std::collections::BTreeSet;
 use std::ops::RangeFrom;
 
 use quorate_types::error::{SqlError, SqlState};
@@ -79,6 +80,17 @@ impl Copier<'_> {
             let mut copy = def.clone();
             self.renumber(&mut copy.id);
             self.new.schemas.push(copy);
+        }
+    }
+
+    /// Gives the temporary types that are copied their schemas, which then belong to no session.
+    fn temporary_schemas(&mut self, types: &[TypeDef]) {
+        let names = types.iter().filter(|def| is_temporary(def.name.schema()));
+        for name in BTreeSet::from_iter(names.map(|def| def.name.parent())) {
+            if self.target.schema(&name.stored()).is_none() {
+                let id = self.next_id();
+                self.new.schemas.push(SchemaDef::new(id, name.clone()));
+            }
         }
     }
 
@@ -260,7 +272,7 @@ impl Definitions {
                 || self.types.iter().any(|other| is_lasting(other) && def.is_part_of(other))
         };
         let needed = self.types.iter().filter(is_needed).map(TypeDef::principal);
-        let needed = std::collections::BTreeSet::from_iter(needed);
+        let needed = BTreeSet::from_iter(needed);
         self.types.iter().filter(|def| needed.contains(&def.principal())).cloned().collect()
     }
 
@@ -322,7 +334,9 @@ impl Definitions {
         let others = self.sequences.len() + self.views.len() + self.schemas.len();
         let others =
             others + self.roles.len() + self.routines.len() + self.collations.len() + policies;
-        (self.types.len() * 2 + self.listed.len() + others) as u64
+        // Each of these may need a schema.
+        let temporary = self.types.iter().filter(|def| is_temporary(def.name.schema())).count();
+        (self.types.len() * 2 + temporary + self.listed.len() + others) as u64
     }
 
     /// The definitions that a catalog needs for a copy, with new ids from `first` on. `renumbering`
@@ -344,6 +358,7 @@ impl Definitions {
         renumbering.objects.entry(ObjectId(0)).or_insert(ObjectId(0));
         let mut copier = Copier { target, ids: first.., renumbering, new: Self::default() };
         copier.schemas(&self.schemas);
+        copier.temporary_schemas(&types);
         copier.roles(&self.roles);
         copier.collations(&self.collations)?;
         copier.types(&types)?;

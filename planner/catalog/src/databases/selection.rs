@@ -9,11 +9,13 @@ use quorate_types::{PgType, Reg, RowType};
 use super::copies::{Definitions, SequenceBackup};
 use crate::expressions::{may_contain, mentions};
 use crate::ids::ObjectId;
-use crate::listed::{ListedDef, ListedKind};
+use crate::listed::{Listed, ListedDef, ListedKind};
 use crate::references::{Part, Referrer, Target};
 use crate::roles::{AccessDef, Attributes, FIRST, On, SystemSettings};
+use crate::routines::RoutineType;
 use crate::routines::built_in::LARGE_OBJECTS;
 use crate::schemas::SchemaDef;
+use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 use crate::views::ViewDef;
 
@@ -49,7 +51,28 @@ fn names_roles(ty: PgType) -> bool {
         || RowType::within(ty).is_some_and(|row| row.types().any(names_roles))
 }
 
+/// The users' types and the relations that a cast is between. Other listed objects have none.
+fn cast_types(def: &ListedDef) -> Vec<ObjectId> {
+    let Listed::Cast(cast) = &def.body else { return Vec::new() };
+    let id_of = |ty: &RoutineType| match ty {
+        RoutineType::Defined { id, .. } => Some(*id),
+        RoutineType::BuiltIn(_) | RoutineType::Pseudo(_) => None,
+    };
+    cast.types.iter().filter_map(id_of).collect()
+}
+
 impl Definitions {
+    /// Drops the casts between types that a catalog has already: they would change its statements.
+    pub fn drop_casts_within(&mut self, target: &CatalogSnapshot, tables: &[&TableDef]) {
+        let types = self.types.iter().map(|def| (def.id, &def.name));
+        let all = types.chain(tables.iter().map(|table| (table.id, &table.name)));
+        let lacking = all.filter(|(_, name)| target.id_of_type(name).is_none());
+        let new = BTreeSet::from_iter(lacking.map(|(id, _)| id));
+        self.listed.retain(|def| {
+            def.kind() != ListedKind::Cast || cast_types(def).iter().any(|id| new.contains(id))
+        });
+    }
+
     /// Keeps only the definitions that these tables need.
     pub fn only_for(&mut self, tables: &[&TableDef]) {
         self.keep_databases_of(tables);
@@ -226,7 +249,7 @@ impl Definitions {
         tables.iter().for_each(|table| open.extend(self.needed_by(*table)));
         self.views.iter().for_each(|view| open.extend(self.needed_by(view)));
         let mut needed = BTreeSet::new();
-        while let Some(id) = open.pop() {
+        while let Some(id) = open.pop().or_else(|| self.missing_cast(&needed, there)) {
             if needed.insert(id) {
                 open.extend(
                     self.types
@@ -252,6 +275,20 @@ impl Definitions {
             let owns = |table: &&TableDef| definition.owner.is_some_and(|(of, _)| of == table.id);
             needed.contains(&definition.id) || tables.iter().any(owns)
         });
+    }
+
+    /// A cast that is not `needed` yet, although its types are. No text names a cast, but without
+    /// it a body would compute the built-in one.
+    fn missing_cast(&self, needed: &BTreeSet<ObjectId>, there: &[ObjectId]) -> Option<ObjectId> {
+        let is_kept = |id: &ObjectId| {
+            there.contains(id)
+                || self.types.iter().any(|def| def.id == *id && needed.contains(&def.principal()))
+        };
+        let is_missing = |def: &&ListedDef| {
+            let types = cast_types(def);
+            !needed.contains(&def.id) && !types.is_empty() && types.iter().all(is_kept)
+        };
+        self.listed.iter().find(is_missing).map(|def| def.id)
     }
 
     /// The objects that a definition may need. There is no catalog to resolve the names in its
