@@ -153,6 +153,9 @@ impl Serving {
         let config = NodeConfig { commit: crate::release::COMMIT, ..config };
         let opened = open(config, &listeners.sql, listeners.rpc.as_ref()).await;
         let node = opened.inspect_err(|_| http.iter().for_each(JoinHandle::abort))?;
+        if let Some(folder) = &spill {
+            quorate_gateway::guard_backups(folder.clone());
+        }
         // The folder is this process's now: another node cannot be using its files.
         if let Some(Err(error)) = spill.map(quorate_planner::memory::spill_into) {
             tracing::warn!(%error, "queries spill into the system's temporary folder");

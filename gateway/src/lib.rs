@@ -55,6 +55,7 @@ use notifications::Notifications;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
 use quorate_kvclient::{KvClient, Txn};
+pub use quorate_maintenance::backup::guard_backups;
 use quorate_maintenance::backup::{Backups, RestoreMarkers, Restores, Schedules};
 use quorate_maintenance::consistency::Checker;
 /// The first database.

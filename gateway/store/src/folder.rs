@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,6 +14,25 @@ use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt;
 
 use crate::Store;
+
+/// A file of so many bytes may use the reserve. Retention writes such files before it frees space.
+const SMALL_BYTES: usize = 512;
+
+/// The free space that the node keeps on its disk (rule S5).
+#[derive(Clone)]
+pub struct Reserve {
+    /// A folder on that disk.
+    pub beside: PathBuf,
+    /// Fails if writing so many bytes would take the disk below the reserve.
+    pub check: fn(u64) -> Result<(), SqlError>,
+}
+
+static RESERVE: OnceLock<Reserve> = OnceLock::new();
+
+/// Makes the backups of this process respect a reserve. Only the first call counts.
+pub fn guard_disk(reserve: Reserve) {
+    RESERVE.get_or_init(|| reserve);
+}
 
 /// The operations with which a backup changes a file system. Tests make each of them fail.
 #[async_trait]
@@ -64,6 +84,7 @@ pub struct Folder {
     disk: Arc<dyn Disk>,
     /// Numbers the temporary files: two tasks of a backup may write the same file at once.
     puts: AtomicU64,
+    reserve: Option<Reserve>,
 }
 
 impl Folder {
@@ -74,7 +95,18 @@ impl Folder {
 
     /// A destination that is written through `disk`.
     pub fn on(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
-        Self { path, disk, puts: AtomicU64::new(0) }
+        Self { path, disk, puts: AtomicU64::new(0), reserve: RESERVE.get().cloned() }
+    }
+
+    /// Fails if the destination is on the node's disk, and a file would take some of its reserve.
+    async fn check_reserve(&self, bytes: usize) -> Result<(), SqlError> {
+        let Some(reserve) = self.reserve.as_ref().filter(|_| bytes > SMALL_BYTES) else {
+            return Ok(());
+        };
+        match (fs::metadata(&self.path).await, fs::metadata(&reserve.beside).await) {
+            (Ok(here), Ok(data)) if here.dev() == data.dev() => (reserve.check)(bytes as u64),
+            _ => Ok(()),
+        }
     }
 
     async fn sync_parent(&self, path: &Path) -> io::Result<()> {
@@ -110,6 +142,7 @@ impl Store for Folder {
     }
 
     async fn put(&self, folder: &str, file: &str, bytes: Bytes) -> Result<(), SqlError> {
+        self.check_reserve(bytes.len()).await?;
         let path = self.path.join(folder).join(file);
         let number = self.puts.fetch_add(1, Ordering::Relaxed);
         let partial = path.with_extension(format!("{number}.partial"));
@@ -203,6 +236,22 @@ fn failed(what: &str, path: &Path, error: &io::Error) -> SqlError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_folder_on_the_disk_of_the_node_leaves_the_reserve() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut folder = Folder::new(dir.path().to_path_buf());
+        folder.create("b").await.unwrap();
+        for (beside, is_refused) in [(dir.path(), true), (Path::new("/dev/null"), false)] {
+            folder.reserve = Some(Reserve {
+                beside: beside.to_path_buf(),
+                check: |_| Err(SqlError::new(SqlState::DISK_FULL, String::from("full"))),
+            });
+            let put = folder.put("b", "rows", Bytes::from(vec![0; SMALL_BYTES + 1])).await;
+            assert_eq!(put.is_err(), is_refused);
+            folder.put("b", "owner", Bytes::from_static(b"me")).await.unwrap();
+        }
+    }
 
     /// Every write to `/dev/full` fails as on a full disk.
     #[tokio::test]

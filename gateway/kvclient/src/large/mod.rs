@@ -13,6 +13,7 @@ mod pushes;
 pub use parents::Parents;
 use parking_lot::Mutex;
 use quorate_proto::pb;
+pub use quorate_spill::check_disk;
 use quorate_txn::config::{PART_KEYS_MAX, WHOLE_BYTES_MAX, WHOLE_KEYS_MAX};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 

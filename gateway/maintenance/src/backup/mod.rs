@@ -73,6 +73,12 @@ pub use schedules::{Schedule, Schedules, missing};
 /// The number of ranges or files processed concurrently; each needs memory for one file.
 const PARALLEL: usize = 4;
 
+/// Makes backups into folders on the same disk as this one respect the node's reserve (rule S5).
+pub fn guard_backups(beside: std::path::PathBuf) {
+    let check = quorate_kvclient::large::check_disk;
+    store::folder::guard_disk(store::folder::Reserve { beside, check });
+}
+
 /// The options of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Wanted {
