@@ -168,11 +168,9 @@ impl Txn {
         let (request, ..) =
             self.page_request(&req, Bytes::new(), Past::default(), PAGE_BYTES).await?;
         let key = match self.read_round(vec![request]).await?.pop() {
-            Some(Err(Failure::Range(pb::RangeError { kind: Some(Kind::Locked(lock)), .. })))
-                if holder_of(&lock).is_some() =>
-            {
-                lock.key
-            }
+            Some(Err(Failure::Range(pb::RangeError {
+                kind: Some(Kind::Locked(lock)), ..
+            }))) if holder_of(&lock).is_some() => lock.key,
             _ => return Err(refusal),
         };
         let end = req.span.end.clone();
