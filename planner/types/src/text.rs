@@ -199,7 +199,7 @@ fn parse_int<T: FromStr>(text: &str, trimmed: &str, ty: PgType) -> SqlResult<T> 
 /// The special spellings, or `None` for a number.
 fn special_float(text: &str) -> Option<f64> {
     match text.to_ascii_lowercase().as_str() {
-        "nan" => Some(f64::NAN),
+        "nan" | "+nan" | "-nan" => Some(f64::NAN),
         "inf" | "+inf" | "infinity" | "+infinity" => Some(f64::INFINITY),
         "-inf" | "-infinity" => Some(f64::NEG_INFINITY),
         _ => None,
