@@ -57,7 +57,7 @@ struct Call {
     state: Option<(Box<dyn Accumulator>, Range<usize>)>,
     /// With `DISTINCT`: the keys of the arguments that the accumulator holds.
     seen: HashSet<Vec<u8>>,
-    /// With `IGNORE NULLS`: the rows of the partition whose value is not NULL.
+    /// With `IGNORE NULLS`, and for `ntile`: the rows of the partition whose value is not NULL.
     present: Option<Vec<usize>>,
     /// Set for a user's aggregate.
     folder: Option<Folder>,
@@ -269,7 +269,8 @@ impl Call {
 
     fn value(&mut self, all: &Partition, (at, group): (usize, usize)) -> SqlResult<Datum<'static>> {
         use WindowFunction as W;
-        if self.called.ignores_nulls && self.present.is_none() && !self.args.is_empty() {
+        let skips_nulls = self.called.ignores_nulls || self.called.function == W::Ntile;
+        if skips_nulls && self.present.is_none() && !self.args.is_empty() {
             let has_value = |row: &usize| !all.rows.row(*row)[self.args.start].is_null();
             self.present = Some((0..all.rows.len()).filter(has_value).collect());
         }
@@ -284,7 +285,11 @@ impl Call {
             W::DenseRank => count(group + 1),
             W::PercentRank => Datum::Float8(peers.start as f64 / (len - 1).max(1) as f64),
             W::CumeDist => Datum::Float8(peers.end as f64 / len as f64),
-            W::Ntile => ntile(&all.rows.row(0)[self.args.start], at, len)?,
+            // The buckets begin at the first row that says how many they are.
+            W::Ntile => match self.nth_row(0..at + 1, 1) {
+                Some(first) => ntile(&value_at(first), at - first, len)?,
+                None => Datum::Null,
+            },
             W::Lag | W::Lead | W::NthValue if args.get(1).is_some_and(Datum::is_null) => {
                 Datum::Null
             }
