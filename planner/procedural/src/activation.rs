@@ -54,7 +54,7 @@ pub(crate) struct Loop {
 pub(crate) enum Rest {
     Range { next: i64, last: i64, step: i64 },
     Rows(Outcome),
-    Elements(std::vec::IntoIter<Datum<'static>>, PgType),
+    Elements { elements: std::vec::IntoIter<Datum<'static>>, ty: PgType, _charge: Charge },
 }
 
 /// The result of a statement.

@@ -2,10 +2,20 @@
 
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::memory::Ledger;
 use quorate_types::{PgType, RowType};
 
 use crate::activation::{Activation, Loop, Rest};
 use crate::program::{Iteration, QueryId, Target};
+
+/// A loop over values, which are charged to the node's memory until it ends.
+fn over_values(elements: Vec<Datum<'static>>, ty: PgType) -> SqlResult<Rest> {
+    let bytes: usize = elements.iter().map(Datum::length).sum();
+    let mut charge = Ledger::shared().nested_memory();
+    charge.set(bytes + size_of_val(elements.as_slice()))?;
+    Ok(Rest::Elements { elements: elements.into_iter(), ty, _charge: charge })
+}
 
 impl Activation {
     async fn bound(&mut self, query: QueryId, what: &str) -> SqlResult<i64> {
@@ -67,14 +77,14 @@ impl Activation {
             return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
         };
         if slice == 0 {
-            return Ok(Rest::Elements(items.into_iter(), element));
+            return over_values(items, element);
         }
         let inner = &dimensions[outer..];
         let size = inner.iter().map(|(length, _)| length.unsigned_abs() as usize).product();
         let slices = items.chunks(size).map(|items| {
             PgArray { dimensions: inner.to_vec(), items: items.to_vec() }.datum(element)
         });
-        Ok(Rest::Elements(slices.collect::<SqlResult<Vec<_>>>()?.into_iter(), ty))
+        over_values(slices.collect::<SqlResult<_>>()?, ty)
     }
 
     /// Assigns the next row or element, and returns whether there is one.
@@ -91,7 +101,7 @@ impl Activation {
                 }
                 Ok(is_found)
             }
-            Rest::Elements(elements, ty) => {
+            Rest::Elements { elements, ty, .. } => {
                 let (Some(value), ty) = (elements.next(), *ty) else { return Ok(false) };
                 *has_run = true;
                 let values = match RowType::in_type(ty)

@@ -250,3 +250,21 @@ async fn sorts_spill_into_the_data_folder_which_a_restart_cleans() {
     cluster.restart(0);
     assert_eq!(files(&cluster), 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_elements_of_open_loops_count_as_memory() {
+    let _permit = permit::busy().await;
+    let (_cluster, client) = node(256 << 20).await;
+    let function = "CREATE FUNCTION descend(n int) RETURNS void LANGUAGE plpgsql AS $$
+        DECLARE x text;
+        BEGIN
+            FOREACH x IN ARRAY array_fill(repeat('x', 10000 + n), ARRAY[400]) LOOP
+                PERFORM pg_sleep(0.001);
+                IF n > 0 THEN PERFORM descend(n - 1); END IF;
+                RETURN;
+            END LOOP;
+        END $$";
+    client.batch_execute(function).await.expect("made");
+    assert_eq!(refusal(&client, "SELECT descend(80)").await, "53200");
+    client.batch_execute("SELECT descend(5)").await.expect("the memory is given back");
+}
