@@ -296,6 +296,9 @@ impl Binder<'_> {
     pub(super) fn named_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
         match (name, args.as_slice()) {
             ("nullif", [_, _]) => self.nullif(args),
+            ("pg_set_element" | "pg_set_slice" | "pg_set_field", [_, _, _, ..]) => {
+                self.with_part(name, args)
+            }
             ("merge_action", []) => self.merge_action.clone().ok_or_else(|| {
                 SqlError::syntax(
                     "MERGE_ACTION() can only be used in the RETURNING list of a MERGE command",

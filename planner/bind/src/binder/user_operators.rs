@@ -17,10 +17,10 @@ use quorate_functions::registry::Overload;
 use quorate_functions::resolve::common::{Choice, choose};
 use quorate_functions::resolve::undefined_operator;
 use quorate_syntax::objects::parts_of_operator;
-use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
+use quorate_types::{PgType, RowType, Simple};
 use sqlparser::ast::BinaryOperator;
 
 use super::access::Access;
@@ -258,6 +258,27 @@ impl<'a> Binder<'a> {
             Some(cast) => self.apply_cast(cast, value),
             None => Ok(value),
         }
+    }
+
+    /// The assignment to an element, a slice or a field. The arguments are the whole, the new part
+    /// and its place.
+    pub(super) fn with_part(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        let whole = args[0].ty;
+        let part = match (name, whole) {
+            ("pg_set_field", _) => RowType::in_type(whole).and_then(|row| {
+                let def = row.def();
+                let place = args[2].as_arg();
+                let found = def.fields.iter().find(|field| Some(field.0.as_str()) == place.text());
+                found.map(|field| field.1)
+            }),
+            ("pg_set_element", PgType::Array(element)) => Some(element.ty()),
+            (_, PgType::Simple(Simple::Hstore)) => Some(PgType::Text),
+            _ => Some(whole),
+        };
+        if let Some(part) = part {
+            args[1] = self.assigned_by_user(std::mem::take(&mut args[1]), part)?;
+        }
+        self.call(name, args)
     }
 
     /// Converts an item of a row constructor to the type of its field.
