@@ -1,7 +1,7 @@
 //! Gives texts the type of their collation wherever they are ordered.
 
 use quorate_functions::sort_keys::JSONB_KEY;
-use quorate_types::array::array_of;
+use quorate_types::array::{array_of, element_of};
 use quorate_types::collation::{Collated, CollationId};
 use quorate_types::error::SqlResult;
 use quorate_types::{PgType, RowType};
@@ -22,12 +22,28 @@ impl Binder<'_> {
             && row.types().any(|ty| {
                 ty.ordered_by(self.locale) != ty
                     || RowType::in_type(ty).is_some_and(|inner| self.has_texts(inner))
+                    || self.element_to_order(ty, self.locale).is_some()
             })
     }
 
+    /// The element of an array that only queries order by a collation. Indexes, generated columns
+    /// and the bounds of partitions order such an array by bytes.
+    fn element_to_order(&self, ty: PgType, order: Option<Collated>) -> Option<PgType> {
+        let element = element_of(ty).filter(|_| !self.reader.is_fixed)?;
+        let has_texts = match RowType::in_type(element) {
+            Some(row) => self.has_texts(row),
+            None => ty.ordered_by(order) == ty && element.ordered_by(order) != element,
+        };
+        has_texts.then_some(element.without_modifier())
+    }
+
     fn in_order(&mut self, value: Expr, collation: CollationId) -> SqlResult<Expr> {
+        let order = self.order_of(collation);
+        if let Some(element) = self.element_to_order(value.ty, order) {
+            let ty = array_of(self.in_order(Expr::null(element), collation)?.ty)?;
+            return Ok(Expr::new(Kind::Cast { is_explicit: false }, ty, vec![value]));
+        }
         let Some(row) = RowType::in_type(value.ty).filter(|row| self.has_texts(*row)) else {
-            let order = self.order_of(collation);
             return Ok(match value.ty {
                 PgType::Name if order.is_some() => self.cast(value, PgType::Text)?,
                 _ => value,
@@ -74,12 +90,6 @@ impl Binder<'_> {
             _ if self.reader.is_fixed => Ok(value),
             (PgType::Jsonb, Some(order)) => {
                 self.plain_call(JSONB_KEY, vec![value, Expr::constant(String::new(), order.ty())])
-            }
-            (PgType::Array(element), Some(_))
-                if RowType::in_type(element.ty()).is_some_and(|row| self.has_texts(row)) =>
-            {
-                let row = self.ordered(Expr::null(element.ty()))?;
-                self.convert(value, array_of(row.ty)?, false)
             }
             _ => Ok(value),
         }
