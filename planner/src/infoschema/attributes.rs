@@ -30,7 +30,7 @@ pub(super) fn default_of<'c>(about: &About<'_>, column: &'c ColumnDef) -> Option
     let domain = column.domain.as_ref().filter(|domain| !domain.is_array);
     let domain = domain.and_then(|domain| about.catalog.type_by_id(ObjectId::of_oid(domain.oid)?));
     let inherited = domain.and_then(|def| base_of(def)?.default.as_ref());
-    (inherited != Some(default)).then_some(&default.sql)
+    (column.recorded.has_own_default || inherited != Some(default)).then_some(&default.sql)
 }
 
 /// What `pg_attrdef` has for a column.

@@ -72,6 +72,9 @@ pub struct RecordedColumn {
     /// Whether only parents have declared the column, so that it goes when they drop it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_only_inherited: bool,
+    /// For a column of a domain: the default is the column's, even if it equals the domain's.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_default: bool,
 }
 
 /// What is recorded of an index.

@@ -29,6 +29,19 @@ impl ColumnDef {
         }
     }
 
+    /// The default, unless it is that of the domain.
+    pub fn own_default(&self, catalog: &CatalogSnapshot) -> Option<DefaultExpr> {
+        let is_own =
+            self.recorded.has_own_default || self.default != self.default_of_domain(catalog);
+        self.default.clone().filter(|_| is_own)
+    }
+
+    /// Sets the column's own default. Without one, that of the domain applies.
+    pub fn set_default(&mut self, default: Option<DefaultExpr>, catalog: &CatalogSnapshot) {
+        self.recorded.has_own_default = default.is_some() && self.domain.is_some();
+        self.default = default.or_else(|| self.default_of_domain(catalog));
+    }
+
     /// Takes over another definition of its type.
     pub fn replace_type(&mut self, old: &TypeDef, new: &TypeDef) {
         if !old.is_of(self) {
@@ -43,7 +56,8 @@ impl ColumnDef {
                 self.ty = of_arrays.unwrap_or(new.ty());
             }
             let is_direct = domain.type_oid() == new.id.oid();
-            if is_direct && self.default == before.default && self.generated.is_none() {
+            let follows = !self.recorded.has_own_default && self.default == before.default;
+            if is_direct && follows && self.generated.is_none() {
                 self.default.clone_from(&after.default);
             }
         }

@@ -69,7 +69,12 @@ impl<'c> Parents<'c> {
     }
 
     /// Gives the rest to a table that has the columns and its declared checks.
-    pub fn complete(&self, table: &mut TableDef, declared: &[NewColumn]) -> SqlResult<()> {
+    pub fn complete(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &mut TableDef,
+        declared: &[NewColumn],
+    ) -> SqlResult<()> {
         table.parents = self.0.iter().map(|parent| parent.id).collect();
         for column in table.columns.iter_mut().filter(|column| !column.hidden) {
             let sources = Vec::from_iter(self.columns().filter(|of| of.name == column.name));
@@ -81,7 +86,7 @@ impl<'c> Parents<'c> {
                 column.recorded = RecordedColumn { collation, storage, compression, ..inherited };
                 column.domain.clone_from(&first.domain);
             }
-            merge(column, &sources, is_declared)?;
+            merge(catalog, column, &sources, is_declared)?;
         }
         for check in self.0.iter().flat_map(|parent| parent.inheritable_checks()) {
             if table.checks.iter().all(|known| known.name != check.name) {
@@ -100,7 +105,12 @@ impl<'c> Parents<'c> {
 }
 
 /// Gives a column what the parents say about it. An identity is not inherited.
-fn merge(column: &mut ColumnDef, sources: &[&ColumnDef], is_declared: bool) -> SqlResult<()> {
+fn merge(
+    catalog: &CatalogSnapshot,
+    column: &mut ColumnDef,
+    sources: &[&ColumnDef],
+    is_declared: bool,
+) -> SqlResult<()> {
     let name = column.name.clone();
     let subject = if is_declared { "column" } else { "inherited column" };
     if let Some((what, state)) = sources.iter().find_map(|source| difference(column, source)) {
@@ -113,8 +123,9 @@ fn merge(column: &mut ColumnDef, sources: &[&ColumnDef], is_declared: bool) -> S
         let message = format!("inherited column \"{name}\" has a generation conflict");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
+    let has_default = column.own_default(catalog).is_some();
     if first.generated.is_some() {
-        if column.default.is_some() {
+        if has_default {
             let what = if column.identity.is_some() { "identity" } else { "default" };
             return invalid(format!(
                 "column \"{name}\" inherits from generated column but specifies {what}"
@@ -130,13 +141,16 @@ fn merge(column: &mut ColumnDef, sources: &[&ColumnDef], is_declared: bool) -> S
         }
         column.generated.clone_from(&first.generated);
         column.computed_in = quorate_catalog::meanings::CURRENT;
-    } else if column.default.is_none() && column.generated.is_none() {
+        column.default = None;
+    } else if !has_default && column.generated.is_none() {
         let plain = sources.iter().filter(|source| source.identity.is_none());
+        // `DEFAULT NULL` counts only where it overrides a domain.
+        let has_domain = column.domain.is_some();
         let mut defaults = plain
-            .filter_map(|source| source.default.as_ref())
-            .filter(|default| !default.sql.eq_ignore_ascii_case("null"));
-        column.default = defaults.next().cloned();
-        if defaults.any(|other| Some(other) != column.default.as_ref()) {
+            .filter_map(|source| source.own_default(catalog))
+            .filter(|default| has_domain || !default.sql.eq_ignore_ascii_case("null"));
+        column.set_default(defaults.next(), catalog);
+        if defaults.any(|other| Some(other) != column.default) {
             let message = format!("column \"{name}\" inherits conflicting default values");
             return invalid(message).map_err(|error: SqlError| {
                 error.with_hint("To resolve the conflict, specify a default explicitly.")

@@ -219,8 +219,7 @@ impl Alteration {
             Self::RenameConstraint(from, to) => rename_constraint(catalog, table, from, to),
             Self::SetDefault(name, default) => {
                 let at = expect_column(table, name)?;
-                let column = &mut table.columns[at];
-                column.default = default.clone().or_else(|| column.default_of_domain(catalog));
+                table.columns[at].set_default(default.clone(), catalog);
                 Ok(())
             }
             Self::SetNullable(name, nullable) => set_nullable(table, name, *nullable),
@@ -632,11 +631,9 @@ fn set_type(
         table.fills.push((id, using.map_or_else(same, str::to_owned)));
     }
     let column = &mut table.columns[at];
-    let follows_domain = column.default == column.default_of_domain(catalog);
+    let default = column.own_default(catalog);
     (column.ty, column.domain) = (ty, domain);
-    if follows_domain {
-        column.default = column.default_of_domain(catalog);
-    }
+    column.set_default(default, catalog);
     (column.recorded.storage, column.recorded.compression) = (None, None);
     column.recorded.collation = collation;
     foreign_keys::still_fit(catalog, table)

@@ -74,7 +74,9 @@ fn set_defaults(
     let mut view = view.clone();
     for alteration in alterations {
         if let Alteration::SetDefault(column, default) = alteration {
-            view.columns[expect_column(&table, column)?].default.clone_from(default);
+            let column = &mut view.columns[expect_column(&table, column)?];
+            column.default.clone_from(default);
+            column.recorded.has_own_default = default.is_some() && column.domain.is_some();
         }
     }
     change.writes.push(codec::put_view(&view)?);

@@ -168,7 +168,7 @@ pub(crate) fn create_table(
         for check in checks {
             alter::add_check(&mut table, check, true)?;
         }
-        parents.complete(&mut table, &columns)?;
+        parents.complete(catalog, &mut table, &columns)?;
         for key in foreign_keys {
             table.foreign_keys.push(key.resolve(catalog, &table)?);
         }
@@ -313,13 +313,15 @@ pub(super) fn column_def(
             TypeKind::Domain(domain) => domain.default.clone(),
             _ => None,
         });
+    let domain = of.and_then(|def| def.domain_of(ty));
+    let has_own_default = column.default.is_some() && domain.is_some();
     Ok(ColumnDef {
         nullable: column.nullable,
         default: column.default.clone().or(inherited),
-        domain: of.and_then(|def| def.domain_of(ty)),
+        domain,
         generated: column.generated.clone(),
         computed_in: column.generated.as_ref().map_or(0, |_| quorate_catalog::meanings::CURRENT),
-        recorded: RecordedColumn { collation, ..RecordedColumn::default() },
+        recorded: RecordedColumn { collation, has_own_default, ..RecordedColumn::default() },
         ..ColumnDef::of(id, short_name(&column.name), ty)
     })
 }

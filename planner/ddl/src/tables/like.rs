@@ -150,12 +150,8 @@ impl Like {
             if including.generated {
                 copy.generated.clone_from(&of.generated);
             }
-            if including.defaults && of.identity.is_none() {
-                copy.default.clone_from(&of.default);
-            }
-            if copy.default.is_none() {
-                copy.default = copy.default_of_domain(catalog);
-            }
+            let takes_default = including.defaults && of.identity.is_none();
+            copy.set_default(of.own_default(catalog).filter(|_| takes_default), catalog);
         }
         if including.constraints {
             let checks = source.checks.iter().cloned();

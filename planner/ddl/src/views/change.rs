@@ -165,6 +165,7 @@ impl NewRelation {
         }
         for (old, new) in old.columns.iter().zip(&mut columns) {
             new.default.clone_from(&old.default);
+            new.recorded.has_own_default = old.recorded.has_own_default;
             let name = &old.name;
             let to = &new.name;
             if name != to {
