@@ -16,6 +16,7 @@ use quorate_planner::parse::{Direction, Fetch};
 use quorate_planner::plan::OutColumn;
 use quorate_planner::rows::RowBuffer;
 use quorate_planner::session::settings::CursorRow;
+use quorate_planner::types::FormatSettings;
 
 use super::rows::RowSource;
 
@@ -45,6 +46,8 @@ struct Cursor {
     holds: bool,
     /// The cursor has outlived its committed transaction.
     is_held: bool,
+    /// The style at that commit, when PostgreSQL computes the remaining rows.
+    style_at_commit: Option<FormatSettings>,
     /// The number of savepoints that the session had set at the declaration.
     savepoints: u64,
     /// The row of `pg_cursors`.
@@ -86,6 +89,7 @@ impl Cursors {
             has_failed: false,
             holds: shown.holds,
             is_held: false,
+            style_at_commit: None,
             savepoints,
             shown,
             _charge: charge,
@@ -98,9 +102,11 @@ impl Cursors {
     pub(super) async fn fetch(
         &mut self,
         fetch: &Fetch,
+        style: FormatSettings,
     ) -> Result<(String, Option<RowSource>), SqlError> {
         let name = &fetch.cursor;
         let cursor = self.0.get_mut().get_mut(name).ok_or_else(|| no_cursor(name))?;
+        cursor.rows.check_style(&cursor.style_at_commit.unwrap_or(style))?;
         let mut rows = (!fetch.moves).then(RowBuffer::default);
         if std::mem::replace(&mut cursor.has_failed, true) {
             let message = format!("portal \"{name}\" cannot be run");
@@ -190,9 +196,10 @@ impl Cursors {
     ///
     /// # Errors
     /// Any error of a read.
-    pub(super) async fn before_commit(&mut self) -> Result<(), SqlError> {
+    pub(super) async fn before_commit(&mut self, style: FormatSettings) -> Result<(), SqlError> {
         for cursor in self.0.get_mut().values_mut().filter(|cursor| cursor.holds && !cursor.is_held)
         {
+            cursor.style_at_commit = Some(style);
             cursor.rows.is_exhausted().await?;
         }
         Ok(())

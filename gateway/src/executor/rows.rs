@@ -41,6 +41,11 @@ impl RowSource {
         self.rest.as_ref().unwrap_or(&self.rows).parameter_bytes()
     }
 
+    /// Checks that the remaining rows are those that a session with this style would get.
+    pub(super) fn check_style(&self, style: &FormatSettings) -> Result<(), SqlError> {
+        self.rest.as_ref().unwrap_or(&self.rows).check_style(style)
+    }
+
     /// Computes rows in advance, up to a memory limit; the rest is computed on demand.
     pub async fn taken(columns: Arc<[OutColumn]>, rows: Rows) -> Result<Self, SqlError> {
         let mut source = Self::new(columns, rows);

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 pub use quorate_catalog::expressions::WITH_SETTINGS;
 use quorate_catalog::expressions::with_settings_parts;
 use quorate_functions::registry::Volatility;
+use quorate_functions::session::SessionValue;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::fulltext::config::Config;
@@ -19,7 +20,7 @@ use quorate_types::zone::Zone;
 use quorate_types::{FormatSettings, PgType, RowType, Simple};
 use sqlparser::ast;
 
-use crate::tree::{Expr, Kind};
+use crate::tree::{Expr, Kind, Op, Rel};
 
 /// A setting that can change the result of a function or a cast.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +39,16 @@ pub enum Setting {
 pub type Settings = BTreeSet<Setting>;
 
 impl Setting {
+    const ALL: [Self; 7] = [
+        Self::TimeZone,
+        Self::DateStyle,
+        Self::IntervalStyle,
+        Self::TextSearchConfig,
+        Self::SimilarityThresholds,
+        Self::ExtraFloatDigits,
+        Self::ByteaOutput,
+    ];
+
     /// Whether a definition records the session's value. PostgreSQL counts the text of a float or a
     /// `bytea` as immutable, so that is always the default one.
     pub fn is_recorded(self) -> bool {
@@ -220,6 +231,83 @@ pub fn read_by(expr: &Expr) -> Settings {
     };
     all.extend(expr.args.iter().flat_map(read_by));
     all
+}
+
+/// Whether a value is the start of the transaction as the clocks of the session's zone show it.
+pub fn is_local_time(value: SessionValue) -> bool {
+    use SessionValue::{CurrentDate, CurrentTime, LocalTime, LocalTimestamp};
+    matches!(value, CurrentDate | CurrentTime | LocalTime | LocalTimestamp)
+}
+
+/// The settings on which a statement depends, apart from those that its routines read.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ReadSettings(u8);
+
+impl ReadSettings {
+    /// Whether the statement depends on none.
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    /// One of them that has different values in two styles.
+    pub fn changed(self, old: &FormatSettings, new: &FormatSettings) -> Option<Setting> {
+        let mut read = Setting::ALL.into_iter().filter(|one| self.0 & (1 << (*one as u8)) != 0);
+        read.find(|one| old != new && one.shown(old) != one.shown(new))
+    }
+
+    fn add(&mut self, settings: Settings) {
+        for setting in settings {
+            self.0 |= 1 << (setting as u8);
+        }
+    }
+
+    /// Adds those of an expression and its subqueries.
+    pub fn add_expr(&mut self, expr: &Expr) {
+        self.add(read_by(expr));
+        self.add_inputs(expr);
+    }
+
+    #[recursive::recursive]
+    fn add_inputs(&mut self, expr: &Expr) {
+        match &expr.kind {
+            Kind::Session(value) if is_local_time(*value) => self.add([Setting::TimeZone].into()),
+            Kind::Subquery(subquery) => {
+                self.add_rel(&subquery.rel);
+                self.add_expr(&subquery.value);
+            }
+            _ => {}
+        }
+        expr.args.iter().for_each(|arg| self.add_inputs(arg));
+    }
+
+    /// Adds those of a relation.
+    pub fn add_rel(&mut self, rel: &Rel) {
+        rel.visit(&mut |op| self.add_op(op));
+    }
+
+    fn add_op(&mut self, op: &Op) {
+        op.exprs().into_iter().for_each(|expr| self.add_expr(expr));
+        match op {
+            Op::Aggregate { calls, .. } => {
+                for (_, call) in calls {
+                    self.add(of_call(call.name, false, &call.args, call.ty));
+                }
+            }
+            Op::Window(_, calls) => {
+                for (_, call) in calls {
+                    self.add(of_call(call.function.name(), false, &call.args, call.ty));
+                }
+            }
+            Op::Sets(calls, _) => {
+                for call in calls {
+                    let Some(function) = call.function else { continue };
+                    let is_stable = function.0.volatility == Volatility::Stable;
+                    self.add(of_call(function.0.name, is_stable, &call.args, PgType::Unknown));
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Whether an earlier release may have given an expression another value. Those releases used each

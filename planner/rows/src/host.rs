@@ -178,6 +178,9 @@ pub trait Session: Debug + Send + Sync {
     /// How values are read and written as text.
     fn style(&self) -> FormatSettings;
 
+    /// The same after the changes that the running statement and its routines have made.
+    fn newest_style(&self) -> FormatSettings;
+
     /// The session's timeout and cancel requests.
     fn interrupt(&self) -> Option<&Arc<dyn Interrupt>>;
 

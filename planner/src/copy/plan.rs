@@ -175,7 +175,7 @@ impl CopyIn {
 
     /// Whether a row is encoded in the same way before and after the earlier rows are written.
     pub fn has_independent_rows(&self) -> bool {
-        let Calls { has_routines, may_write, configures } = self.insert.planned().calls;
+        let Calls { has_routines, may_write, configures, .. } = self.insert.planned().calls;
         !(self.is_volatile || has_routines || may_write || configures)
     }
 

@@ -183,6 +183,14 @@ impl SessionValues {
         Some(session.overridden(overrides.role, &overrides.settings))
     }
 
+    /// The style after the statement's changes of settings, if there were any.
+    pub(super) fn changed_style(&self) -> Option<FormatSettings> {
+        match self.routines.as_ref().and_then(|_| Host::refreshed(self)) {
+            Some((host, _)) => Some(host.reconfigured().unwrap_or(host).style()),
+            None => self.after_set_config().map(|session| session.style),
+        }
+    }
+
     fn take_role(&mut self, role: ObjectId, user: String) {
         (self.context.role, self.context.user) = (role, user);
         self.admission = self.admission.as_ref().map(|admission| admission.as_role(role));

@@ -474,6 +474,10 @@ impl Session for SessionValues {
         self.style
     }
 
+    fn newest_style(&self) -> FormatSettings {
+        self.changed_style().unwrap_or(self.style)
+    }
+
     fn interrupt(&self) -> Option<&Arc<dyn Interrupt>> {
         self.interrupt.as_ref()
     }

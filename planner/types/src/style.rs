@@ -3,7 +3,8 @@
 //!
 //! Planning, evaluation and the wire each set the style while they work on a thread ([`with`]);
 //! input and output functions read [`current`]. A plan holds the style it was made with in its
-//! functions and in its cache key, so that nothing depends on the thread that polls it.
+//! functions and in its cache key, so that nothing depends on the thread that polls it. A
+//! statement that changes a setting goes on in the new style ([`switch`]).
 
 use std::cell::Cell;
 
@@ -210,6 +211,11 @@ pub fn with<T>(style: FormatSettings, work: impl FnOnce() -> T) -> T {
     }
     let _back = Back(CURRENT.replace(Some(style)));
     work()
+}
+
+/// Changes the style for the rest of the innermost [`with`].
+pub fn switch(style: FormatSettings) {
+    CURRENT.set(CURRENT.get().map(|_| style));
 }
 
 thread_local! {

@@ -77,6 +77,15 @@ pub struct Calls {
     pub may_write: bool,
     /// The statement calls `set_config`.
     pub configures: bool,
+    /// The settings on which the statement depends. Planning finds them.
+    pub reads: crate::settings::ReadSettings,
+}
+
+impl Calls {
+    /// Whether the statement may change settings while it runs.
+    pub fn may_configure(self) -> bool {
+        self.configures || self.may_write
+    }
 }
 
 /// A variable, or a field of one, that a statement in a routine reads.

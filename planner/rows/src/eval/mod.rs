@@ -196,7 +196,12 @@ impl Invocation {
                 run.session.replicate(known, (&call, args), run)
             }
             Code::Session => {
-                frame.run()?.session.call(&Call { name: function.0.name, types, ret: *ret }, args)
+                let session = &frame.run()?.session;
+                let reply = session.call(&Call { name: function.0.name, types, ret: *ret }, args);
+                if function.0.name == quorate_functions::session::SET_CONFIG {
+                    style::switch(session.newest_style());
+                }
+                reply
             }
             _ => apply(*function, types, *ret, args).map(Reply::Ready),
         }

@@ -1,12 +1,13 @@
 //! A call of a user's routine, which the session runs.
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures::future::BoxFuture;
 use quorate_bind::tree::RoutineCall;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
+use quorate_types::style;
 
 use crate::{Frame, Returned, RowBuffer, Slot};
 
@@ -34,7 +35,11 @@ impl RoutineInvocation {
             self.waiting =
                 Some(Arc::clone(&run.session).call_routine(call, args.cloned().collect(), run));
         }
-        crate::ops::finish(&mut self.waiting, cx)
+        let returned = ready!(crate::ops::finish(&mut self.waiting, cx))?;
+        if self.call.is_volatile() {
+            style::switch(frame.run()?.session.newest_style());
+        }
+        Poll::Ready(Ok(returned))
     }
 
     /// Abandons a call that is waiting.

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use quorate_bind::tree::{BoundTrigger, Command, CteId};
 use quorate_catalog::triggers::Timing;
 use quorate_functions::session::SessionValue;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::watchdog::Interrupt;
 use quorate_types::{FormatSettings, style, watchdog};
@@ -189,6 +189,20 @@ impl Executable {
         self.built.load(Ordering::Relaxed)
     }
 
+    /// Runs a step as [`within`] does, in the style that the statement's earlier steps have set.
+    fn step<T>(
+        &self,
+        session: &dyn Session,
+        step: impl FnOnce() -> Poll<SqlResult<T>>,
+    ) -> Poll<SqlResult<T>> {
+        within(session, || {
+            if self.planned.calls.may_configure() {
+                style::switch(session.newest_style());
+            }
+            step()
+        })
+    }
+
     fn build(&self, counts: bool) -> SqlResult<Box<Instance>> {
         let planned = &self.planned;
         let mut frame = Frame::new(planned.columns.len(), planned.params);
@@ -260,7 +274,7 @@ impl Executable {
         };
         // `supervised` would hold the future twice.
         let mut work = Box::pin(work);
-        let execution = poll_fn(move |cx| within(&*session, || work.as_mut().poll(cx))).await?;
+        let execution = poll_fn(move |cx| self.step(&*session, || work.as_mut().poll(cx))).await?;
         loan.instance = Some(instance);
         Ok(execution)
     }
@@ -304,7 +318,10 @@ impl Executable {
         let mut loan = self.lend(run, params, false)?;
         let mut instance = loan.instance.take().expect("it has just been lent");
         instance.frame.input = input;
-        let (execution, events) = supervised(&*session, instance.write()).await?;
+        let (execution, events) = {
+            let mut work = pin!(instance.write());
+            poll_fn(|cx| self.step(&*session, || work.as_mut().poll(cx))).await?
+        };
         loan.instance = Some(instance);
         Ok((if let Execution::Command { count, .. } = execution { count } else { 0 }, events))
     }
@@ -374,6 +391,19 @@ impl Rows {
         instance.frame.params.iter().map(|slot| instance.frame[*slot].length()).sum()
     }
 
+    /// Checks that the remaining rows are those that a session with this style would get.
+    ///
+    /// # Errors
+    /// `0A000` if the query depends on a setting that had another value at its start.
+    pub fn check_style(&self, style: &FormatSettings) -> SqlResult<()> {
+        let Source::Running(loan, session) = &self.0 else { return Ok(()) };
+        let calls = loan.owner.planned.calls;
+        let known = if calls.may_configure() { session.newest_style() } else { session.style() };
+        let Some(setting) = calls.reads.changed(&known, style) else { return Ok(()) };
+        Err(SqlError::unsupported("changing a setting on which an open cursor depends")
+            .with_detail(format!("The cursor was opened with {}.", setting.shown(&known))))
+    }
+
     /// Moves to the next row.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Next {
         let next = match &mut self.0 {
@@ -387,7 +417,7 @@ impl Rows {
             }
             Source::Running(loan, session) => match loan.instance.as_deref_mut() {
                 Some(Instance { frame, root: Root::Query(rows, _), .. }) => {
-                    let next = within(&**session, || rows.next(frame, cx));
+                    let next = loan.owner.step(&**session, || rows.next(frame, cx));
                     // A failure may have left it in any state.
                     frame.is_spent |= matches!(next, Poll::Ready(Err(_)));
                     next

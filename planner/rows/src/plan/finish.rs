@@ -39,7 +39,10 @@ impl Planning<'_> {
         values: Values<'_>,
     ) -> SqlResult<(Planned, Answers)> {
         let Bound { leases, body, ctes, writes, columns, params, calls, .. } = bound;
-        let (mut planner, mut queries) = (Planner::new(self, values, columns), Vec::new());
+        // The batch engine keeps the style with which it starts.
+        let engine = self.engine.filter(|_| !calls.configures || calls.reads.is_empty());
+        let mut planner = Planner::new(Self { engine, ..self }, values, columns);
+        let mut queries = Vec::new();
         for query in ctes {
             let selection = query.map(|query| planner.selection(query)).transpose()?;
             planner.cte_rows.push(selection.as_ref().map(|selection| selection.plan.rows));
@@ -59,7 +62,7 @@ impl Planning<'_> {
             writes,
             params: params.len(),
             calls,
-            engine: self.engine.filter(|_| self.placement != Placement::Rows).cloned(),
+            engine: engine.filter(|_| self.placement != Placement::Rows).cloned(),
             placement: self.placement,
             bases: planner.estimator.bases,
             usage: self.statistics.map(|statistics| statistics.usage().clone()).unwrap_or_default(),

@@ -10,7 +10,7 @@ use quorate_catalog::{IndexColumn, IndexDef, IndexId};
 use quorate_types::error::SqlResult;
 
 use super::outer_joins::make_anti_joins;
-use super::simplify::{simplify, simplify_rel};
+use super::simplify::{OpenSettings, simplify, simplify_rel};
 
 /// A relation of a statement, with the expressions and columns that are read from its rows.
 struct Root<'b> {
@@ -31,7 +31,7 @@ impl<'b> Root<'b> {
 }
 
 pub(super) fn rewrite(bound: &mut Bound) -> SqlResult<()> {
-    let Bound { body, ctes, writes, .. } = bound;
+    let Bound { body, ctes, writes, calls, .. } = bound;
     let mut modifies: Vec<&mut Modify> = writes.iter_mut().map(|(_, modify)| modify).collect();
     let mut roots: Vec<Root<'_>> = ctes.iter_mut().flatten().map(Root::of_query).collect();
     match body {
@@ -47,6 +47,11 @@ pub(super) fn rewrite(bound: &mut Bound) -> SqlResult<()> {
             .zip(&mut sources)
             .map(|(modify, source)| Root::of_modify(modify, source)),
     );
+    for root in &roots {
+        calls.reads.add_rel(root.rel);
+        root.exprs.iter().for_each(|expr| calls.reads.add_expr(expr));
+    }
+    let _open = OpenSettings::begin(calls.may_configure());
     let mut renames = BTreeMap::new();
     roots.iter().for_each(|root| find_renames(root.rel, &mut renames));
     let mut original = |part: &Expr| {

@@ -1,10 +1,14 @@
 //! Constant folding, as PostgreSQL does it when it plans: an error in an immutable expression is
 //! raised even if no row is read, unless a constant condition skips the expression.
 
+use std::cell::Cell;
+
+use quorate_bind::settings::{is_local_time, read_by};
 use quorate_bind::tree::{CompareOp, Expr, Kind, Op, Rel};
 use quorate_functions::cast::keeps_value;
 use quorate_functions::registry::{Code, Volatility};
 use quorate_functions::row_ids;
+use quorate_functions::session::SessionValue;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
@@ -114,6 +118,26 @@ fn decide(expr: &mut Expr, truth: &dyn Fn(&Expr) -> Option<Expr>) -> bool {
     has_changed
 }
 
+thread_local! {
+    static ARE_SETTINGS_OPEN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Says, as long as it lives, whether the statement may change settings. What depends on them is
+/// then left to the execution.
+pub(super) struct OpenSettings(bool);
+
+impl OpenSettings {
+    pub(super) fn begin(are_open: bool) -> Self {
+        Self(ARE_SETTINGS_OPEN.replace(are_open))
+    }
+}
+
+impl Drop for OpenSettings {
+    fn drop(&mut self) {
+        ARE_SETTINGS_OPEN.set(self.0);
+    }
+}
+
 /// Simplifies an expression and its subqueries.
 #[recursive::recursive]
 pub fn simplify(expr: &mut Expr) -> SqlResult<()> {
@@ -126,6 +150,11 @@ pub fn simplify(expr: &mut Expr) -> SqlResult<()> {
             None
         }
         Kind::Coalesce => coalesce(expr)?,
+        Kind::Session(value) if is_local_time(*value) && ARE_SETTINGS_OPEN.get() => {
+            let now = Kind::Session(SessionValue::TxnTime);
+            let now = Expr::new(now, PgType::TimestampTz, Vec::new());
+            Some(Expr::new(Kind::Cast { is_explicit: true }, expr.ty, vec![now]))
+        }
         kind => {
             if let Kind::Subquery(subquery) = kind {
                 simplify(&mut subquery.value)?;
@@ -297,6 +326,9 @@ fn folded(expr: &Expr) -> SqlResult<Option<Expr>> {
     else {
         return Ok(None);
     };
+    if ARE_SETTINGS_OPEN.get() && !read_by(expr).is_empty() {
+        return Ok(None);
+    }
     let types: Vec<PgType> = expr.args.iter().map(|arg| arg.ty.plain()).collect();
     let compared = |op| match Comparator::of(types[0], types[1]) {
         Some(by) => eval::compare(op, by, &args[0], &args[1]).map(Some),
