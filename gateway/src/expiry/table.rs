@@ -111,9 +111,10 @@ fn untrusted_code(
         })
     };
     // A condition is code itself, regardless of the owners of its functions.
-    let is_strangers = |sql: &str, table: ObjectId| {
-        (has_call(sql) || names_a_strangers(catalog, sql, owner))
-            && is_open_to_strangers(catalog, table, owner)
+    let is_strangers = |trigger: &TriggerDef, table: ObjectId| {
+        let is_code = |sql: &str| has_call(sql) || names_a_strangers(catalog, sql, owner);
+        trigger.condition.as_deref().is_some_and(is_code)
+            && (trigger.has_strangers_condition || is_open_to_strangers(catalog, table, owner))
     };
     let is_untrusted = |trigger: &TriggerDef, table: ObjectId| {
         let fires =
@@ -122,7 +123,7 @@ fn untrusted_code(
         trigger.events.iter().any(fires)
             && (matches!(trigger.function, TriggerFunction::Routine(id) if !is_trusted(id))
                 || !called.all(is_trusted)
-                || trigger.condition.iter().any(|sql| is_strangers(sql, table)))
+                || is_strangers(trigger, table))
     };
     let mut seen = BTreeSet::new();
     let mut reached = vec![table.clone()];

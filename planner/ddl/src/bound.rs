@@ -102,6 +102,7 @@ impl BoundDdl {
         {
             check_new_names(catalog, &change, true)?;
         }
+        change.mark_later_types(catalog, matches!(self.op, DdlOp::Type(_)))?;
         change.notices.extend(self.warnings.iter().cloned());
         Ok(change)
     }

@@ -234,9 +234,10 @@ async fn no_other_role_leaves_code_for_the_owner_to_run() {
             GRANT INSERT, TRIGGER ON t{number} TO app; SET ROLE app;
             CREATE TRIGGER run BEFORE DELETE ON t{number} FOR EACH ROW WHEN ({condition})
                 EXECUTE FUNCTION app.run('{sql}');
-            INSERT INTO t{number} VALUES (1, now()); RESET ROLE"
+            RESET ROLE; REVOKE TRIGGER ON t{number} FROM app"
         );
         text(&client, &table).await;
+        text(&client, &format!("INSERT INTO t{number} VALUES (1, now())")).await;
     }
     let refused = "SELECT count(DISTINCT description) FROM (SHOW JOBS) j
         WHERE error LIKE '%security-restricted%' OR error LIKE 'trigger run%'";

@@ -29,7 +29,16 @@ impl CatalogChange {
                     if !Feature::ColumnNumbers.is_in(format) {
                         table.recorded.dropped_columns.clear();
                     }
+                    for trigger in &mut table.rules.triggers {
+                        trigger.has_strangers_condition &= Feature::Corrections.is_in(format);
+                    }
                     *write = codec::put_table(&table)?;
+                }
+                Some(Definition::Type(mut def))
+                    if def.yields_name && !Feature::Corrections.is_in(format) =>
+                {
+                    def.yields_name = false;
+                    *write = codec::put_type(&def)?;
                 }
                 Some(Definition::Routine(def))
                     if format <= MIXED_FORMAT_MIN && def.form == Some(BodyForm::Converted) =>

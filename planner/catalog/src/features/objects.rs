@@ -23,7 +23,8 @@ use crate::views::{CheckOption, ViewDef};
 
 impl Needs<'_> {
     pub(super) fn user_type(&mut self, def: &TypeDef) {
-        let TypeDef { id: _, name: _, kind } = def;
+        let TypeDef { id: _, name: _, kind, yields_name } = def;
+        self.add_if(*yields_name, Feature::Corrections);
         match kind {
             TypeKind::Enum(_) => self.add(Feature::UserTypes),
             TypeKind::Domain(DomainDef {

@@ -223,7 +223,7 @@ impl Needs<'_> {
         #[rustfmt::skip]
         let TriggerDef {
             name: _, timing, events, columns: _, is_for_each_row: _, condition,
-            function, arguments: _,
+            function, arguments: _, has_strangers_condition,
             enabled: Enabled::Origin | Enabled::Replica | Enabled::Always | Enabled::Never,
             constraint: None | Some(NotDeferrable | InitiallyImmediate | InitiallyDeferred),
             old_table, new_table, comment: _, exceptions,
@@ -235,6 +235,7 @@ impl Needs<'_> {
             TriggerFunction::Routine(_) | TriggerFunction::BuiltIn(_) => {}
         }
         self.add_if(!exceptions.is_empty(), Feature::DisabledConstraints);
+        self.add_if(*has_strangers_condition, Feature::Corrections);
         self.add(match timing {
             Timing::Before | Timing::After => Feature::Routines,
             Timing::InsteadOf => Feature::WritableViews,

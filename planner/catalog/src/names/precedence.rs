@@ -5,6 +5,7 @@
 //! come last. A user's object that wins wrongly runs its code with the rights of other roles.
 
 use quorate_types::PgType;
+use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 use quorate_types::simple::{Simple, is_of_extension};
 
@@ -13,7 +14,8 @@ use crate::built_in::PG_PROC;
 use crate::roles::On;
 use crate::routines::RoutineType;
 use crate::schemas::PG_CATALOG;
-use crate::{CatalogSnapshot, TypeDef, extensions};
+use crate::store::codec::{self, Definition};
+use crate::{CatalogChange, CatalogSnapshot, TypeDef, extensions};
 
 /// Whether a user's type may be older than the built-in one of this name.
 fn is_recent(name: &str, is_resolved: bool) -> bool {
@@ -23,6 +25,28 @@ fn is_recent(name: &str, is_resolved: bool) -> bool {
         Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor) => true,
         Some(Figure(_) | Xml) => !is_resolved,
         _ => false,
+    }
+}
+
+impl CatalogChange {
+    /// Keeps [`TypeDef::yields_name`] of the types that the change stores. A change that `names`
+    /// types sets it for each that gets the name of a recent built-in one.
+    ///
+    /// # Errors
+    /// `XX001` for a malformed definition.
+    pub fn mark_later_types(&mut self, catalog: &CatalogSnapshot, names: bool) -> SqlResult<()> {
+        for write in &mut self.writes {
+            let Some(Definition::Type(def)) = codec::definition_in(write)? else { continue };
+            let yields_name = match catalog.type_by_id(def.id) {
+                Some(old) if old.name.local() == def.name.local() => old.yields_name,
+                _ if names => is_recent(def.name.local(), false),
+                _ => def.yields_name,
+            };
+            if yields_name != def.yields_name {
+                *write = codec::put_type(&TypeDef { yields_name, ..def })?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -84,6 +108,7 @@ impl Names<'_> {
             }
             [_] => def.is_some_and(|def| {
                 is_recent(local, self.is_resolved)
+                    && !def.yields_name
                     && !is_temporary(full.schema())
                     && !runs_foreign_code(def, catalog)
                     || !self.is_resolved && self.comes_first(extension, full.schema()) != Some(true)

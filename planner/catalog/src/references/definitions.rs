@@ -128,7 +128,7 @@ impl Referrer for Rules {
         retain(triggers, |place, trigger| {
             #[rustfmt::skip]
             let TriggerDef {
-                function, condition, exceptions,
+                function, condition, exceptions, has_strangers_condition: _,
                 name: _, timing: _, events: _, columns: _, is_for_each_row: _, arguments: _,
                 enabled: _, constraint: _, old_table: _, new_table: _, comment: _,
             } = trigger;
@@ -226,7 +226,7 @@ impl Referrer for SequenceDef {
 
 impl Referrer for TypeDef {
     fn references(&mut self, visit: Visitor<'_>) {
-        let Self { kind, id: _, name: _ } = self;
+        let Self { kind, id: _, name: _, yields_name: _ } = self;
         match kind {
             TypeKind::Domain(DomainDef {
                 ty,

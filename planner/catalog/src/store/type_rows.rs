@@ -23,6 +23,8 @@ pub(crate) struct TypeRow {
     pub id: ObjectId,
     name: QualifiedName,
     kind: Kind,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    yields_name: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -33,21 +35,21 @@ enum Kind {
 }
 
 impl From<TypeDef> for TypeRow {
-    fn from(TypeDef { id, name, kind }: TypeDef) -> Self {
-        Self { id, name, kind: Kind::Type(kind) }
+    fn from(TypeDef { id, name, kind, yields_name }: TypeDef) -> Self {
+        Self { id, name, kind: Kind::Type(kind), yields_name }
     }
 }
 
 impl From<CollationDef> for TypeRow {
     fn from(CollationDef { id, name, text }: CollationDef) -> Self {
-        Self { id, name: name_in_row(&name), kind: Kind::Collation(text) }
+        Self { id, name: name_in_row(&name), kind: Kind::Collation(text), yields_name: false }
     }
 }
 
 impl From<TypeRow> for Definition {
-    fn from(TypeRow { id, name, kind }: TypeRow) -> Self {
+    fn from(TypeRow { id, name, kind, yields_name }: TypeRow) -> Self {
         match kind {
-            Kind::Type(kind) => Self::Type(TypeDef { id, name, kind }),
+            Kind::Type(kind) => Self::Type(TypeDef { id, name, kind, yields_name }),
             Kind::Collation(text) => {
                 let name =
                     name.with_local(name.local().strip_suffix(SUFFIX).unwrap_or(name.local()));

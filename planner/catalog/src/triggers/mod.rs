@@ -68,6 +68,9 @@ pub struct TriggerDef {
     pub is_for_each_row: bool,
     /// `WHEN`, as resolved SQL over `old` and `new`.
     pub condition: Option<String>,
+    /// The author of the condition lacked the rights of the table's owner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_strangers_condition: bool,
     /// The function.
     pub function: TriggerFunction,
     /// `TG_ARGV`

@@ -27,6 +27,9 @@ pub struct TypeDef {
     pub name: QualifiedName,
     /// The kind of type, with its definition.
     pub kind: TypeKind,
+    /// A built-in type had the name first, so the search path decides between the two.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub yields_name: bool,
 }
 
 /// The kind of a user-defined type.
@@ -122,10 +125,15 @@ fn array_oid(id: ObjectId) -> u32 {
 }
 
 impl TypeDef {
+    /// A type of any kind.
+    pub fn new(id: ObjectId, name: QualifiedName, kind: TypeKind) -> Self {
+        Self { id, name, kind, yields_name: false }
+    }
+
     /// A composite type with the fields of an anonymous one.
     pub fn of_fields(id: ObjectId, name: &QualifiedName, fields: RowDef) -> Self {
         let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), ..fields };
-        Self { id, name: name.to_owned(), kind: TypeKind::Composite(RowType::of(def)) }
+        Self::new(id, name.to_owned(), TypeKind::Composite(RowType::of(def)))
     }
 
     /// An enumerated type.
@@ -134,7 +142,7 @@ impl TypeDef {
     /// What is wrong with its labels.
     pub fn of_labels(id: ObjectId, name: &QualifiedName, labels: &[String]) -> SqlResult<Self> {
         let def = EnumDef::new((id.oid(), array_oid(id)), name.to_owned(), labels)?;
-        Ok(Self { id, name: name.to_owned(), kind: TypeKind::Enum(EnumType::of(def)) })
+        Ok(Self::new(id, name.to_owned(), TypeKind::Enum(EnumType::of(def))))
     }
 
     /// A type of ranges, and that of its multiranges.
@@ -142,8 +150,8 @@ impl TypeDef {
         let [name, multi_name] = def.names.clone();
         let range = UserRange::of(RangeDef { oid: id.oid(), ..def });
         [
-            Self { id, name, kind: TypeKind::Range(range) },
-            Self { id: ObjectId(id.0 + 2), name: multi_name, kind: TypeKind::Multirange(range) },
+            Self::new(id, name, TypeKind::Range(range)),
+            Self::new(ObjectId(id.0 + 2), multi_name, TypeKind::Multirange(range)),
         ]
     }
 
@@ -205,7 +213,7 @@ impl TypeDef {
                 TypeKind::Composite(RowType::of(RowDef { oids, ..RowDef::clone(&row_type.def()) }))
             }
         };
-        Self { id, name: self.name.clone(), kind }
+        Self { id, name: self.name.clone(), kind, yields_name: self.yields_name }
     }
 
     /// The type's name as messages have it.

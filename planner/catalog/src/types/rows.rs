@@ -78,7 +78,7 @@ impl CatalogSnapshot {
         let ids = std::collections::BTreeSet::from_iter(self.stored_types().flat_map(named_rows));
         let def = |table: &Arc<TableDef>| {
             let kind = TypeKind::Composite(table.row_type());
-            TypeDef { id: table.id, name: table.name.clone(), kind }
+            TypeDef::new(table.id, table.name.clone(), kind)
         };
         ids.into_iter().filter_map(|id| self.table_by_id(id)).map(def).collect()
     }

@@ -8,8 +8,10 @@ mod switches;
 pub mod syntax;
 pub(crate) mod trees;
 
+use quorate_catalog::roles::On;
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::triggers::{Enabled, TriggerDef};
+use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::names::QualifiedName;
 
 pub use change::trigger_reads;
@@ -67,6 +69,17 @@ pub struct NewTrigger {
 }
 
 impl TriggerOp {
+    /// Records whether a new trigger's condition is by a role without the rights of the owner.
+    pub fn issued_by(&mut self, catalog: &CatalogSnapshot, role: ObjectId) {
+        if let TriggerAction::Create(new) = &mut self.action
+            && let Some(table) = catalog.table(&self.table)
+        {
+            let access = catalog.access();
+            let is_owner = access.has_rights_of(role, access.owner(On::Object(table.id)));
+            new.def.has_strangers_condition = new.def.condition.is_some() && !is_owner;
+        }
+    }
+
     pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
         let mut names = vec![Name::Existing { name: &mut self.table, if_exists: self.if_exists }];
         if let TriggerAction::Create(new) = &mut self.action {

@@ -188,6 +188,7 @@ fn create(
         columns: Vec::new(),
         is_for_each_row,
         condition,
+        has_strangers_condition: false,
         function: TriggerFunction::BuiltIn(String::new()),
         arguments,
         enabled: Enabled::Origin,

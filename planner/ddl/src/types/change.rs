@@ -121,7 +121,7 @@ pub(crate) fn create(
             let default = default.clone().or(inherited);
             let domain =
                 DomainDef { ty, nullable, default, checks: named, resolved: true, base, collation };
-            TypeDef { id, name, kind: TypeKind::Domain(domain) }
+            TypeDef::new(id, name, TypeKind::Domain(domain))
         }
     };
     change.writes.push(codec::put_type(&def)?);
