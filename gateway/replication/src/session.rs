@@ -195,11 +195,16 @@ impl SessionSlots {
     async fn usable(&self, name: &str, claim: Option<&Claim>) -> SqlResult<Slot> {
         let slot = self.slots.change_free(name, claim.map(Claim::id), |_, slot| Ok(slot.clone()));
         let slot = slot.await?;
+        self.check_slot(name, &slot).map(|()| slot)
+    }
+
+    /// Checks that a slot is of this database, and can be used.
+    fn check_slot(&self, name: &str, slot: &Slot) -> SqlResult<()> {
         if slot.database != self.database {
             let message = format!("replication slot \"{name}\" was not created in this database");
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        slot.check_usable(name).map(|()| slot)
+        slot.check_usable(name)
     }
 
     /// Claims a slot, and opens its stream at a position or at the confirmed one.
@@ -284,7 +289,7 @@ impl SlotAccess for SessionSlots {
             }
             let confirmed = Lsn(to).min(self.slots.present());
             let advanced = self.slots.change_free(&name, claim, |stored, slot| {
-                slot.check_usable(&name)?;
+                self.check_slot(&name, slot)?;
                 if confirmed < slot.confirmed {
                     let message = format!(
                         "cannot advance replication slot to {confirmed}, minimum is {}",

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quorate_planner::catalog::roles::hba::{HBA, ONLY_DATABASE, Rules};
 use quorate_planner::catalog::roles::privileges::{self, Need, check_needs, check_superuser};
+use quorate_planner::catalog::roles::restricted::is_restricted;
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::ddl::grants::Issuer;
@@ -22,7 +23,6 @@ use quorate_planner::rows::Demands;
 use super::client::{Client, Hello};
 use super::settings::chosen::with_id;
 use super::settings::defs::{NO_ROLE, ROLE, SESSION_USER};
-use super::settings::restricted::is_restricted;
 use super::settings::{SessionSettings, joined};
 use super::transaction::Transaction;
 use crate::Gateway;
@@ -412,8 +412,40 @@ impl Privileges {
         Err(SqlError::new(SqlState::OBJECT_IN_USE, format!("{which} user cannot be dropped")))
     }
 
-    /// Completes a schema change for this session: records the issuing role, and replaces a
-    /// password by its verifier.
+    /// Checks the settings in a statement on roles, and replaces a password by its verifier.
+    fn issue_for_roles(&self, settings: &SessionSettings, op: &mut RoleOp) -> Result<(), SqlError> {
+        match op {
+            RoleOp::SetForAll { setting: Some(name), value: Some(value) } => match name == HBA {
+                true => drop(Rules::parse(value)?),
+                false => settings.clone().set_for_system(name, value)?,
+            },
+            RoleOp::SetInDatabase { setting: Some(name), value: Some(value), .. } => {
+                self.check_setting(name, value)?;
+                settings.clone().set_at_start(name, value)?;
+            }
+            RoleOp::Set { setting: Some(name), .. }
+            | RoleOp::SetInDatabase { setting: Some(name), .. } => {
+                self.check_setting(name, NO_ROLE)?;
+            }
+            RoleOp::Set { keeps_restricted, .. }
+            | RoleOp::SetInDatabase { keeps_restricted, .. } => {
+                *keeps_restricted = !self.is_superuser();
+            }
+            RoleOp::Drop { names, .. } => {
+                names.iter().try_for_each(|name| self.check_not_in_use(name))?;
+            }
+            other => {
+                if let Some(password) = other.password()
+                    && let NewPassword::Plain(plain) = password
+                {
+                    *password = quorate_services::schema::password::stored(plain)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes a schema change for this session, and records the issuing role.
     ///
     /// # Errors
     /// `42501`; `0A000` for a password that is hashed by MD5.
@@ -441,31 +473,8 @@ impl Privileges {
         };
         match &mut op {
             DdlOp::Collation(collation) => unless_dumped(collation.check_options(catalog))?,
-            DdlOp::Role(RoleOp::SetForAll { setting: Some(name), value: Some(value) }) => {
-                match name == HBA {
-                    true => drop(Rules::parse(value)?),
-                    false => settings.clone().set_for_system(name, value)?,
-                }
-            }
-            DdlOp::Role(RoleOp::SetInDatabase {
-                setting: Some(name), value: Some(value), ..
-            }) => {
-                self.check_setting(name, value)?;
-                settings.clone().set_at_start(name, value)?;
-            }
-            DdlOp::Role(RoleOp::Set { setting: Some(name), .. }) => {
-                self.check_setting(name, NO_ROLE)?
-            }
-            DdlOp::Role(RoleOp::Drop { names, .. }) => {
-                names.iter().try_for_each(|name| self.check_not_in_use(name))?;
-            }
-            DdlOp::Role(role) => {
-                if let Some(password) = role.password()
-                    && let NewPassword::Plain(plain) = password
-                {
-                    *password = quorate_services::schema::password::stored(plain)?;
-                }
-            }
+            DdlOp::Role(role) => self.issue_for_roles(settings, role)?,
+            DdlOp::Trigger(trigger) => trigger.issued_by(catalog, self.role),
             DdlOp::Routine(routine) => {
                 for property in routine.properties_mut() {
                     if let Property::Set(name, values) = property {

@@ -24,6 +24,9 @@ use crate::triggers::TriggerOp;
 use crate::types::TypeOp;
 use crate::views::{RelationKind, ViewOp};
 
+/// The table that gets a foreign key, and the one that the key refers to.
+type Reference<'s> = (&'s QualifiedName, &'s mut QualifiedName);
+
 /// A statement that changes the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum DdlOp {
@@ -99,7 +102,44 @@ impl DdlOp {
         if let Self::Listed(op) = self {
             return op.resolve_names(names);
         }
-        self.names().into_iter().try_for_each(|name| name.resolve(names))
+        let has_schema = |(_, parent): Reference<'_>| !parent.is_unqualified();
+        let have_schemas: Vec<bool> = self.references().into_iter().map(has_schema).collect();
+        self.names().into_iter().try_for_each(|name| name.resolve(names))?;
+        let Some(catalog) = names.catalog() else { return Ok(()) };
+        let is_new = matches!(self, Self::Table(TableOp::Create { .. }));
+        for ((table, parent), has_schema) in self.references().into_iter().zip(have_schemas) {
+            // Only a name without a schema stands for the table that has the key.
+            let is_namesake = parent.local() == table.local() && *parent != *table;
+            if is_namesake && catalog.table(parent).is_none() {
+                if !has_schema {
+                    parent.clone_from(table);
+                } else if catalog.is_taken(table) != is_new {
+                    return Err(SqlError::undefined_relation(&*parent));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The new foreign keys.
+    fn references(&mut self) -> Vec<Reference<'_>> {
+        let mut all = Vec::new();
+        match self {
+            Self::Table(TableOp::Create { name, foreign_keys, .. }) => {
+                for key in foreign_keys {
+                    all.push((&*name, &mut key.parent));
+                }
+            }
+            Self::Table(TableOp::Alter { table, alterations, .. }) => {
+                for alteration in alterations {
+                    if let Alteration::AddForeignKey(key, _) = alteration {
+                        all.push((&*table, &mut key.parent));
+                    }
+                }
+            }
+            _ => {}
+        }
+        all
     }
 
     /// The temporary object that the statement creates, and its `ON COMMIT` action.

@@ -188,6 +188,38 @@ async fn a_session_ends_when_its_name_stands_for_another_database() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_cannot_signal_the_session_of_an_earlier_one_with_its_name() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    text(&admin, "CREATE ROLE passed_on LOGIN").await;
+    let url = database.url(0);
+    let address = url.rsplit(['@', '/']).nth(1).expect("it names a server");
+    let name = text(&admin, "SELECT current_database()::text").await;
+    let url = format!("postgres://passed_on@{address}/{name}");
+    let earlier = bank::connect(&url).await.expect("it answers");
+    let pid = text(&earlier, "SELECT pg_backend_pid()").await;
+    text(&admin, "ALTER ROLE passed_on RENAME TO passed_by").await;
+    text(&admin, "CREATE ROLE passed_on").await;
+    text(&admin, "SET ROLE passed_on").await;
+    let shown = format!("SELECT usename || ' ' || query FROM pg_stat_activity WHERE pid = {pid}");
+    assert_eq!(text(&admin, &shown).await, "passed_by <insufficient privilege>");
+    assert_eq!(refusal(&admin, &format!("SELECT pg_cancel_backend({pid})")).await, "42501");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slot_is_advanced_only_in_its_database() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    text(&admin, "CREATE DATABASE without_the_slot").await;
+    let create = "SELECT 1 FROM pg_create_logical_replication_slot('of_one', 'test_decoding')";
+    text(&admin, create).await;
+    let other = session_in(&database, "without_the_slot").await;
+    let advance = "SELECT pg_replication_slot_advance('of_one', pg_current_wal_lsn())";
+    assert_eq!(refusal(&other, advance).await, "55000");
+    text(&admin, "SELECT pg_drop_replication_slot('of_one')").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_prepared_command_follows_the_search_path() {
     let database = Database::create().await;
     let client = session(&database).await;

@@ -7,7 +7,6 @@ pub(super) mod chosen;
 pub(super) mod defs;
 pub(crate) mod effects;
 pub(super) mod in_use;
-pub(super) mod restricted;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -18,6 +17,7 @@ use cache::CachedSettings;
 pub(crate) use cache::CtidOutput;
 use defs::{Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
 use quorate_planner::catalog::names::search_path::SearchPath;
+use quorate_planner::catalog::roles::restricted::is_restricted;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::fulltext::config::Config;
 use quorate_planner::session::settings::SettingRow;
@@ -372,7 +372,7 @@ impl SessionSettings {
                 context: match def.kind {
                     Kind::System(..) => "sighup",
                     kind if kind.is_fixed() => "internal",
-                    _ if restricted::is_restricted(def.name) => "superuser",
+                    _ if is_restricted(def.name) => "superuser",
                     _ => "user",
                 },
                 vartype: def.kind.vartype(),

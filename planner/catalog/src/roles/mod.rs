@@ -9,6 +9,7 @@ pub mod grants;
 pub mod hba;
 pub mod predefined;
 pub mod privileges;
+pub mod restricted;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_catalog::kv::WriteOp;
 use quorate_catalog::references::{Part, Referrer};
 use quorate_catalog::roles::hba::{HBA, ONLY_DATABASE};
+use quorate_catalog::roles::restricted::is_restricted;
 use quorate_catalog::roles::{
     Access, Attributes, DatabaseSetting, FIRST, Grant, Membership, RoleDef, predefined,
 };
@@ -73,12 +74,10 @@ impl RoleOp {
                 check_name(access, to)?;
                 put(&RoleDef { name: cut_name(to).to_owned(), ..RoleDef::clone(role) }, change)
             }
-            Self::Set { name, setting, value } => {
+            Self::Set { name, setting, value, keeps_restricted } => {
                 let mut role = RoleDef::clone(access.expect_role(name)?);
-                // A role may reset all of its own settings, so its limit must be reset by name.
-                let stays =
-                    |name: &str| setting.as_ref().map_or(name == ONLY_DATABASE, |set| set != name);
-                role.settings.retain(|(name, _)| stays(name));
+                let changed = setting.as_deref();
+                role.settings.retain(|(name, _)| stays(name, changed, *keeps_restricted));
                 let set = setting.clone().zip(value.clone());
                 role.settings.extend(set);
                 put(&role, change)
@@ -92,11 +91,11 @@ impl RoleOp {
                 change.writes.push(codec::put_system(&system)?);
                 Ok(())
             }
-            Self::SetInDatabase { database, role, setting, value } => {
+            Self::SetInDatabase { database, role, setting, value, keeps_restricted } => {
                 let role = role.as_ref().map(|name| access.expect_role(name)).transpose()?;
                 let role = role.map(|role| role.id);
                 let mut def = access.row_of(catalog.database_named(database)?);
-                let is_other = |known: &String| setting.as_ref().is_some_and(|name| name != known);
+                let is_other = |known: &str| stays(known, setting.as_deref(), *keeps_restricted);
                 def.settings.retain(|setting| setting.role != role || is_other(&setting.name));
                 let new = setting.clone().zip(value.clone());
                 def.settings.extend(new.map(|(name, value)| DatabaseSetting { role, name, value }));
@@ -127,6 +126,16 @@ impl RoleOp {
                 Ok(())
             }
         }
+    }
+}
+
+/// Whether a stored setting outlasts the change of one setting, or `RESET ALL`. A role's limit to
+/// one database must be reset by name.
+fn stays(stored: &str, changed: Option<&str>, keeps_restricted: bool) -> bool {
+    match changed {
+        Some(changed) => changed != stored,
+        None if keeps_restricted => is_restricted(&stored.to_ascii_lowercase()),
+        None => stored == ONLY_DATABASE,
     }
 }
 

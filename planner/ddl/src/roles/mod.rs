@@ -83,6 +83,8 @@ pub enum RoleOp {
         setting: Option<String>,
         /// The new value.
         value: Option<String>,
+        /// `RESET ALL` leaves the settings that only a superuser may change.
+        keeps_restricted: bool,
     },
     /// `ALTER SYSTEM SET` and `ALTER ROLE ALL SET`
     SetForAll {
@@ -101,6 +103,8 @@ pub enum RoleOp {
         setting: Option<String>,
         /// The new value; `None`: `RESET`
         value: Option<String>,
+        /// `RESET ALL` leaves the settings that only a superuser may change.
+        keeps_restricted: bool,
     },
     /// `ALTER DATABASE … CONNECTION LIMIT`
     LimitDatabase {

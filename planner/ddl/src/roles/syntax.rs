@@ -59,7 +59,13 @@ fn in_database(r: &mut Reader<'_>) -> SqlResult<Option<RoleOp>> {
             && let Some((setting, value)) = assignment(r)?
         {
             r.end()?;
-            return Ok(Some(RoleOp::SetInDatabase { database, role: name, setting, value }));
+            return Ok(Some(RoleOp::SetInDatabase {
+                database,
+                role: name,
+                setting,
+                value,
+                keeps_restricted: false,
+            }));
         }
     }
     r.at = start;
@@ -95,7 +101,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<RoleOp> {
     }
 
     if let Some((setting, value)) = assignment(r)? {
-        return Ok(RoleOp::Set { name, setting, value });
+        return Ok(RoleOp::Set { name, setting, value, keeps_restricted: false });
     }
     let add = r.take_all(&["add", "user"]);
     let drop = r.take_all(&["drop", "user"]);

@@ -1,5 +1,7 @@
 //! The rights that statements on tables need.
 
+use std::collections::BTreeSet;
+
 use quorate_catalog::ObjectId;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::roles::{On, Rights, Sort, not_owner};
@@ -11,6 +13,7 @@ use super::sharding::ShardOptions;
 use super::{Alteration, NewColumn, NewSequence, TableOp};
 use crate::constraints::foreign_keys::{NewForeignKey, truncated};
 use crate::rights::{Needs, Origin, Right};
+use crate::sequences::change::owned;
 use crate::statement::DdlOp;
 
 /// Whether a column may lose its name, so that a later alteration can add another with it.
@@ -40,11 +43,12 @@ impl Needs<'_> {
                 parents.iter().for_each(|parent| self.owns(Sort::Table, parent));
             }
             TableOp::Drop { names, .. } => self.drops(Sort::Table, names),
-            TableOp::Truncate { names, cascade, .. } => {
+            TableOp::Truncate { names, only, restart, cascade } => {
                 // Other errors are reported when the truncation is applied.
                 let all = truncated(self.catalog, names, *cascade, &mut Default::default());
                 let all = all.unwrap_or_else(|_| names.clone());
-                all.iter().for_each(|name| self.truncates(name, &all));
+                self.truncates(names, only, &all);
+                all.iter().filter(|_| *restart).for_each(|name| self.restarts_sequences(name));
             }
             TableOp::SetOptions { table, options, .. } => self.sets_options(table, options),
             TableOp::Alter { table, alterations, .. }
@@ -144,13 +148,39 @@ impl Needs<'_> {
         self.as_in_query(Need::of(parent.id, Rights::REFERENCES, Some(columns)));
     }
 
-    /// The privilege on a table covers the partitions and children that are truncated with it.
-    fn truncates(&mut self, name: &QualifiedName, all: &[QualifiedName]) {
+    /// The privilege on a table covers the partitions and children that are truncated through it,
+    /// unless the statement names them too.
+    fn truncates(
+        &mut self,
+        names: &[QualifiedName],
+        only: &[QualifiedName],
+        all: &[QualifiedName],
+    ) {
         let catalog = self.catalog;
-        let mut parents = (catalog.table(name).into_iter())
-            .flat_map(|table| catalog.ancestors(table).take(1).chain(catalog.parents(table)));
-        if !parents.any(|parent| all.contains(&parent.name)) {
-            self.may(name, Rights::TRUNCATE);
+        let roots = names.iter().filter(|name| !only.contains(name));
+        let mut below = BTreeSet::new();
+        for root in roots.filter_map(|name| catalog.table(name)) {
+            let ids = catalog.with_descendants(root).into_iter().map(|table| table.id);
+            below.extend(ids.filter(|id| *id != root.id));
+        }
+        for name in all {
+            let is_covered = catalog.table(name).is_some_and(|table| {
+                below.contains(&table.id)
+                    || catalog.ancestors(table).any(|parent| all.contains(&parent.name))
+            });
+            if !is_covered || self.origin == Origin::Written && names.contains(name) {
+                self.may(name, Rights::TRUNCATE);
+            }
+        }
+    }
+
+    /// `RESTART IDENTITY`
+    fn restarts_sequences(&mut self, name: &QualifiedName) {
+        let catalog = self.catalog;
+        let Some(table) = catalog.table(name) else { return };
+        for sequence in owned(catalog, table.id, None) {
+            let refusal = not_owner("sequence", sequence.name.local());
+            self.any_of([Right::Owns(On::Object(sequence.id))], refusal);
         }
     }
 

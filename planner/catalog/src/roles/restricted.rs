@@ -1,6 +1,6 @@
 //! The settings that only a superuser may change.
 
-use quorate_planner::catalog::roles::hba::ONLY_DATABASE;
+use super::hba::ONLY_DATABASE;
 
 /// PostgreSQL's, without those that begin with `log_`.
 const NAMES: &[&str] = &[
@@ -26,7 +26,7 @@ const NAMES: &[&str] = &[
 ];
 
 /// Whether the setting with this name in lower case needs a superuser.
-pub(crate) fn is_restricted(name: &str) -> bool {
+pub fn is_restricted(name: &str) -> bool {
     let is_of_log = name.starts_with("log_") && !name.contains('.');
     is_of_log && name != "log_parameter_max_length_on_error"
         || NAMES.contains(&name)
