@@ -26,7 +26,7 @@ impl Pattern {
                 '*' if !quoted => parts[last].push('%'),
                 '?' if !quoted => parts[last].push('_'),
                 c if quoted => parts[last].push(c),
-                c => parts[last].extend(c.to_lowercase()),
+                c => parts[last].push(c.to_ascii_lowercase()),
             }
         }
         let name = parts.pop().filter(|name| !name.is_empty());

@@ -8,7 +8,8 @@ use quorate_bind::SystemTables;
 use quorate_catalog::databases::DatabaseName;
 use quorate_catalog::databases::scopes::kept_in;
 use quorate_catalog::indexes::training::Training;
-use quorate_catalog::store::entry_writes;
+use quorate_catalog::names::folding;
+use quorate_catalog::store::{codec, entry_writes};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, IndexId, KeptPlacement, ObjectId, Work};
 use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
@@ -55,6 +56,8 @@ pub enum Step {
     MoveDefaults,
     /// The upgrade to format 36: listed objects get rows of their own, with these ids.
     ConvertEntries(Range<u64>),
+    /// The upgrade to format 44: databases with letters beyond ASCII go on folding them.
+    KeepFolding,
     /// Places new storage ahead of its first row (rule I9).
     KeepPlacements(Vec<KeptPlacement>),
     /// Deletes the kept placements of these cleared storages, and those that tables have now.
@@ -123,6 +126,11 @@ impl Step {
             Self::MoveDefaults => grants::defaults::move_to_databases(catalog, &mut change),
             Self::ConvertEntries(ids) => {
                 entry_writes::conversion(catalog, ids.clone()).map(|writes| change.writes = writes)
+            }
+            Self::KeepFolding => {
+                let rows = folding::upgraded_rows(&Arc::new(catalog.clone()));
+                let writes: SqlResult<Vec<_>> = rows.iter().map(codec::put_access).collect();
+                writes.map(|writes| change.writes = writes)
             }
             Self::KeepPlacements(kept) => places::keep(catalog, kept, &mut change),
             Self::ForgetPlacements(cleared) => {

@@ -151,9 +151,11 @@ impl Compiled {
     pub fn new(call: &RoutineCall, host: &dyn Host) -> SqlResult<Self> {
         let def = Arc::clone(&call.def);
         let catalog = host.context().catalog;
+        let body = def.spelled_body(catalog).into_owned();
+        let spelled = RoutineDef { body, ..RoutineDef::clone(&def) };
         let mut program = match def.language {
-            Language::Sql => sql_body::compile(&def)?,
-            Language::PlPgSql => parser::compile(&def)?,
+            Language::Sql => sql_body::compile(&spelled)?,
+            Language::PlPgSql => parser::compile(&spelled)?,
         };
         program.transition_tables.clone_from(&call.transition_tables);
         let mut declared = Vec::new();

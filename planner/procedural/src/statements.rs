@@ -103,9 +103,8 @@ impl Activation {
             };
             values.push(Value::new(value, ty.uncollated())?);
         }
-        for statement in
-            parse(&text)?.into_iter().filter(|statement| statement.kind != StatementKind::Empty)
-        {
+        let all = parse(&self.host.context().catalog.spelled(&text))?;
+        for statement in all.into_iter().filter(|one| one.kind != StatementKind::Empty) {
             outcome.count().await?;
             let (statement, arguments) = self.resolved(statement, &values).await?;
             let values = arguments.as_ref().unwrap_or(&values);

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_catalog::CatalogSnapshot;
-use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::names::objects::Objects;
 use quorate_catalog::names::{Names, Path};
 use quorate_catalog::schemas::PG_CATALOG;
@@ -30,7 +29,7 @@ impl ObjectNames {
         let find = |schema: &str, local: &str| {
             self.catalog.oid_of_relation(&QualifiedName::new(schema, local))
         };
-        let found = match parts_of_name(text)?.as_slice() {
+        let found = match self.catalog.parts_of_name(text)?.as_slice() {
             [schema, local] => find(schema, local),
             [local] => find(PG_CATALOG, local)
                 .or_else(|| self.path.iter().find_map(|schema| find(schema, local))),

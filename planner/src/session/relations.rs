@@ -2,7 +2,6 @@
 //! catalog.
 
 use quorate_catalog::built_in::PG_TYPE;
-use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::names::objects::Objects;
 use quorate_catalog::names::{self, Names};
 use quorate_catalog::schemas::PG_CATALOG;
@@ -49,7 +48,7 @@ pub(super) fn relation_oid(
     }
     let found =
         |schema: &str, name: &str| catalog.oid_of_relation(&QualifiedName::new(schema, name));
-    Ok(match parts_of_name(text)?.as_slice() {
+    Ok(match catalog.parts_of_name(text)?.as_slice() {
         [name] => path
             .iter()
             .map(String::as_str)

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_catalog::databases::MAIN;
-use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::names::Names;
 use quorate_catalog::roles::privileges::may_use_schema;
 use quorate_catalog::roles::{Access, DATABASE_OWNER, On, RIGHTS, Rights, Sort, denied, role_oid};
@@ -69,7 +68,7 @@ impl Asked<'_> {
             }
             (_, Named::Oid(oid)) => ObjectId::of_oid(*oid).map(On::Object),
             (_, Named::Text(text)) => {
-                let parts = parts_of_name(text)?;
+                let parts = self.catalog.parts_of_name(text)?;
                 let is_system = |name: &str| match sort {
                     Sort::Type => PgType::by_name(name).is_some(),
                     _ => quorate_catalog::built_in::relation(PG_CATALOG, name).is_some(),
@@ -306,7 +305,7 @@ pub(super) fn permitted_name(
     session: &SessionValues,
     name: &Datum<'_>,
 ) -> SqlResult<Datum<'static>> {
-    if let Ok([.., schema, _]) = parts_of_name(text_of(name)).as_deref()
+    if let Ok([.., schema, _]) = session.context.catalog.parts_of_name(text_of(name)).as_deref()
         && !may_use_schema(&session.context.catalog, session.context.role, schema)
     {
         return Err(denied("schema", schema));

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-fn is_name(byte: u8) -> bool {
+pub(crate) fn is_name(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'$' || !byte.is_ascii()
 }
 
@@ -34,7 +34,7 @@ fn comment_length(text: &[u8]) -> usize {
 }
 
 /// The length of the token at the start of a text, as far as it matters for finding strings.
-fn token_length(text: &str) -> usize {
+pub(crate) fn token_length(text: &str) -> usize {
     let until = |from: usize, end: &str| {
         text[from..].find(end).map_or(text.len(), |at| from + at + end.len())
     };

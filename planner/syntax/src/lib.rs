@@ -9,6 +9,7 @@
 //! * [`deparse`] prints definitions as PostgreSQL does; [`objects`] finds the names in them, and
 //!   [`keywords`] tells which need quotes.
 //! * [`names`] folds identifiers and names result columns; [`locate`] gives errors a position.
+//! * [`capitals`] quotes the names whose letters beyond ASCII keep their case.
 //! * `asof` reads `AS OF SYSTEM TIME`; `locking` describes locking clauses, and `only` the tables
 //!   after `ONLY`; `balanced` builds shallow trees from long lists.
 //! * `operators` splits operators as PostgreSQL does; `offsets` converts token positions;
@@ -18,6 +19,7 @@
 pub mod asof;
 pub mod assignments;
 pub mod balanced;
+pub mod capitals;
 pub mod chains;
 mod check;
 pub mod clauses;

@@ -87,8 +87,8 @@ fn type_name(ty: &ast::DataType) -> String {
         return type_name(element);
     }
     if let ast::DataType::Custom(name, _) = ty
-        && name.0.len() > 1
         && let Some(last) = name.0.last().and_then(|part| part.as_ident())
+        && (name.0.len() > 1 || last.quote_style.is_some())
     {
         return folded(last);
     }

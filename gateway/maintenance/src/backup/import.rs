@@ -204,13 +204,14 @@ impl Restores {
         let ids = tables.iter().zip(&definitions).map(|(old, new)| (old.definition.id, new.id));
         renumbering.objects.extend(ids);
         let next = ObjectId(first).unmarked().0 + count.max(1);
-        let (others, mut renumbering) =
+        let (mut others, mut renumbering) =
             others.copied_into(&catalog, next, renumbering, &mut definitions)?;
         sharding::rejoin(&catalog, &mut definitions)?;
         unbind_queries(&tables, &mut definitions, matches!(wanted, Restored::Tables(_)));
         add_namesakes(&mut renumbering, (&saved, &definitions), (&*target, is_origin));
         let oids = Arc::new(renumbering.oids(tables.iter().map(|table| &table.definition)));
         warnings.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
+        warnings.extend(others.keep_folding(&catalog, &definitions, manifest.cluster_format)?);
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;

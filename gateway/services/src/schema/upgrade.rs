@@ -6,16 +6,17 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::names::folding;
 use quorate_planner::catalog::roles::{FIRST, On, Rights};
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId, meanings};
 use quorate_planner::ddl::indexes::{IndexOp, reindex};
 use quorate_planner::ddl::{DdlOp, Step, earlier_changes, has_bare_subscripts};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::{Feature, OLDEST_FORMAT};
+use quorate_proto::{Feature, MIXED_FORMAT_MIN, OLDEST_FORMAT};
 
 use super::changer::SchemaChanger;
 use crate::config::{FORMAT_POLL_INTERVAL, UPGRADE_WAIT};
@@ -36,6 +37,10 @@ pub struct Upgrade {
     has_older_grants: AtomicBool,
     /// An earlier upgrade may have changed what routines call, which has not been logged yet.
     has_older_routines: AtomicBool,
+    /// Names may have been folded as before format 44 since the last search for them.
+    has_older_names: AtomicBool,
+    /// One more than the version of the catalog at that search; 0 before the first.
+    searched: AtomicU64,
     /// The names before subscripts have been qualified. No definition records that, so each gateway
     /// looks once.
     has_qualified: AtomicBool,
@@ -113,6 +118,35 @@ impl SchemaChanger {
         self.upgrade.has_older_grants.store(is_older, Ordering::Relaxed);
         let is_older = format != OLDEST_FORMAT && !Feature::Meanings.is_in(format);
         self.upgrade.has_older_routines.store(is_older, Ordering::Relaxed);
+        let is_older = format != OLDEST_FORMAT && !Feature::Corrections.is_in(format);
+        self.upgrade.has_older_names.store(is_older, Ordering::Relaxed);
+    }
+
+    /// Whether statements fold all letters of names in every database, as older nodes do.
+    pub fn folds_all_letters(&self) -> bool {
+        let format = self.cluster.known_format();
+        self.upgrade.has_older_names.load(Ordering::Relaxed)
+            || format != OLDEST_FORMAT && !Feature::Corrections.is_in(format)
+    }
+
+    /// Marks the databases whose names may have been folded, until the cluster has format 44.
+    async fn keep_folding(self: &Arc<Self>) -> Result<(), SqlError> {
+        let is_last = self.cluster.has(Feature::Corrections).await?;
+        if !self.upgrade.has_older_names.load(Ordering::Relaxed) {
+            self.upgrade.searched.store(1, Ordering::Relaxed);
+            return Ok(());
+        }
+        let whole = self.catalog.refresh().await?;
+        let searched = whole.version() + 1;
+        if self.cluster.known_format() >= MIXED_FORMAT_MIN
+            && (is_last || self.upgrade.searched.load(Ordering::Relaxed) != searched)
+            && !folding::upgraded_rows(&whole).is_empty()
+        {
+            self.take_step(Step::KeepFolding).await?;
+        }
+        self.upgrade.searched.store(searched, Ordering::Relaxed);
+        self.upgrade.has_older_names.store(!is_last, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Does what is left of the upgrade, if the cluster's format permits it. Returns a warning for
@@ -137,6 +171,9 @@ impl SchemaChanger {
                 failed.insert((table, IndexId::PRIMARY));
             }
             self.catalog.refresh().await?;
+        }
+        if self.folds_all_letters() {
+            self.keep_folding().await?;
         }
         if self.catalog.current().has_defaults_of_roles()
             && self.cluster.has(Feature::DatabaseDefaults).await?
@@ -271,6 +308,9 @@ impl SchemaChanger {
                     && self.cluster.will_have(Feature::ListedDefinitions).await
                 || has_older_meanings(&self.catalog.current())
                     && self.cluster.will_have(meanings::NEWEST).await
+                || self.folds_all_letters()
+                    && (self.upgrade.searched.load(Ordering::Relaxed) == 0
+                        || self.cluster.will_have(Feature::Corrections).await)
             {
                 let changer = self.clone();
                 // It goes on if the session stops waiting.

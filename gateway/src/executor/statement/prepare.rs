@@ -1,6 +1,7 @@
 //! Prepares statements, for the extended protocol and for `PREPARE` and `EXECUTE` in SQL. Both
 //! share one set of names.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -15,6 +16,7 @@ use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{Statement, StatementKind, parse};
 use quorate_planner::plan::Prepared;
 use quorate_planner::rows::Placement;
+use quorate_planner::syntax::legacy_strings::as_standard;
 use quorate_planner::types::PgType;
 
 use super::prepared::{PreparedStatement, Settled};
@@ -28,9 +30,8 @@ use crate::executor::transaction::{State, tokens};
 const BOUNDARIES_MAX: usize = 4;
 const BOUNDARY_BYTES_MAX: usize = 100;
 
-/// Parses a text under `standard_conforming_strings = off`.
-fn with_legacy_strings(text: &str) -> Result<Vec<Statement>, SqlError> {
-    let statements = parse(&quorate_planner::syntax::legacy_strings::as_standard(text))?;
+/// Checks the statements of a text under `standard_conforming_strings = off`.
+fn with_legacy_strings(statements: Vec<Statement>) -> Result<Vec<Statement>, SqlError> {
     let has_body = |statement: &Statement| match &statement.kind {
         StatementKind::Ddl(op) => matches!(op.tag(), "CREATE FUNCTION" | "CREATE PROCEDURE"),
         kind => matches!(kind, StatementKind::Do(..)),
@@ -46,6 +47,14 @@ fn with_legacy_strings(text: &str) -> Result<Vec<Statement>, SqlError> {
 }
 
 impl Executor {
+    /// A text with quotes around the names that keep their capitals in this database.
+    fn spelled<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        match text.is_ascii() || self.gateway.schema.folds_all_letters() {
+            true => Cow::Borrowed(text),
+            false => self.newest_catalog().spelled(text),
+        }
+    }
+
     /// Parses a text into statements.
     pub fn split(&mut self, text: &str) -> Result<Vec<Statement>, SqlError> {
         if let Some((_, known)) = self.boundaries.iter().find(|(known, _)| **known == *text) {
@@ -54,8 +63,11 @@ impl Executor {
         // The node quotes its own texts by the standard, whatever a database's owner has set.
         let is_standard = self.client.is_internal || self.settings.cached().has_standard_strings;
         let statements = match is_standard {
-            true => self.client.watched(|| parse(text))?,
-            false => self.client.watched(|| with_legacy_strings(text))?,
+            true => self.client.watched(|| parse(&self.spelled(text)))?,
+            false => {
+                let parsed = self.client.watched(|| parse(&self.spelled(&as_standard(text))));
+                with_legacy_strings(parsed?)?
+            }
         };
         if let [only] = &statements[..]
             && matches!(only.kind, StatementKind::Begin(_) | StatementKind::Commit(_))

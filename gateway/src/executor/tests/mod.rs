@@ -5,6 +5,7 @@ mod damage;
 mod earlier;
 mod entries;
 mod features;
+mod folding;
 mod garbage;
 mod implicit;
 mod ingestion;

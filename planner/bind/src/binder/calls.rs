@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::names::is_temporary;
 use quorate_functions::call::Arg;
 use quorate_functions::operators::{OperatorFunction, operator_of_function};
@@ -434,8 +433,8 @@ impl Binder<'_> {
             (NEXTVAL | CURRVAL | SETVAL, [sequence, ..]) if sequence.ty == PgType::Unknown => {
                 // A stored default finds its sequence whatever the session's path is.
                 if let Some(text) = sequence.as_arg().text()
-                    && let Ok(Some(oid)) =
-                        parts_of_name(text).and_then(|parts| self.relation_oid(&parts))
+                    && let Ok(parts) = self.context.catalog.parts_of_name(text)
+                    && let Ok(Some(oid)) = self.relation_oid(&parts)
                 {
                     let value = Expr::constant(Datum::Int(oid.into()), PgType::RegClass);
                     self.note_literal(sequence, Some(&value));

@@ -1,6 +1,5 @@
 //! Conversions: implicit ones, assignments and explicit casts.
 
-use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::names::Names;
 use quorate_catalog::names::objects::Objects;
 use quorate_catalog::{DomainUse, object_name, pg_type, type_oid, user_type_name};
@@ -170,11 +169,12 @@ impl Binder<'_> {
     fn typed_literal(&mut self, text: &str, ty: PgType) -> SqlResult<Expr> {
         let respelled = (!self.is_passing()).then(|| respelled(text, ty)).flatten();
         let text = respelled.as_deref().unwrap_or(text);
+        let catalog = self.context.catalog;
         let oid = |oid: u32| Datum::Int(oid.into());
         let value = match ty {
             PgType::RegClass | PgType::RegType if text == "-" => oid(0),
             PgType::RegClass | PgType::RegType if is_digits(text) => from_text(text, PgType::Oid)?,
-            PgType::RegClass => match self.relation_oid(&parts_of_name(text)?)? {
+            PgType::RegClass => match self.relation_oid(&catalog.parts_of_name(text)?)? {
                 Some(found) => {
                     self.require_name(found);
                     oid(found)

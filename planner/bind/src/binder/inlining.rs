@@ -123,11 +123,12 @@ impl Binder<'_> {
         {
             return None;
         }
-        let mut tokens = checked_tokens(&def.body).ok()?;
+        let text = def.spelled_body(self.context.catalog);
+        let mut tokens = checked_tokens(&text).ok()?;
         tokens::cut_names(&mut tokens);
         let [tokens] = &tokens::split(tokens)[..] else { return None };
         chains::check(tokens).ok()?;
-        let tree = quorate_syntax::tree::statement(tokens, &def.body).ok()?;
+        let tree = quorate_syntax::tree::statement(tokens, &text).ok()?;
         let inputs = Inputs {
             def,
             types: &call.types,

@@ -1,6 +1,5 @@
 //! Gives the functions of text search the configurations and dictionaries that users have made.
 
-use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::listed::{ListedDef, ListedKind};
 use quorate_catalog::roles::{On, Rights};
 use quorate_functions::search::catalog::{FIND_CONFIG, LEXIZE};
@@ -41,7 +40,7 @@ impl Binder<'_> {
 
     /// A name with a schema needs `USAGE` on it. The search path has only schemas with that right.
     fn require_schema_in(&mut self, name: &str) {
-        if let Ok([.., schema, _]) = parts_of_name(name).as_deref()
+        if let Ok([.., schema, _]) = self.context.catalog.parts_of_name(name).as_deref()
             && let Ok(On::Object(id) | On::Public(id)) = self.context.catalog.schema_object(schema)
         {
             self.note_named(id);

@@ -10,6 +10,7 @@ use super::copies::{Definitions, SequenceBackup};
 use crate::expressions::{may_contain, mentions};
 use crate::ids::ObjectId;
 use crate::listed::{Listed, ListedDef, ListedKind};
+use crate::names::folding::FOLDING_SETTING;
 use crate::references::{Part, Referrer, Target};
 use crate::roles::{AccessDef, Attributes, FIRST, On, SystemSettings};
 use crate::routines::RoutineType;
@@ -151,7 +152,7 @@ impl Definitions {
             }
             On::Database(database) if database == id => {
                 def.on = On::Database(moved_id);
-                def.settings.clear();
+                def.settings.retain(|setting| setting.name == FOLDING_SETTING);
                 if homes.1.is_none() {
                     // The first database does not take the owner and privileges of another one.
                     def.owner = FIRST;

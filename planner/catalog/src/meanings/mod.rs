@@ -90,6 +90,11 @@ pub const CHANGES: &[Change] = &[
         words: &["arabic", "greek", "turkish", "big5", "euc_cn", "euc_jp", "koi8u"],
         needs_collation: false,
     },
+    Change {
+        format: Feature::Corrections.format(),
+        words: &["parse_ident"],
+        needs_collation: false,
+    },
 ];
 
 /// Whether a text in small letters has a name or an operator that is not part of a longer one.

@@ -1,5 +1,6 @@
 //! Looks up the names of a command in a catalog, along the session's `search_path`.
 
+pub mod folding;
 pub mod generated;
 pub mod objects;
 pub(crate) mod precedence;

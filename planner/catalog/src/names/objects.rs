@@ -337,6 +337,7 @@ impl Objects<'_> {
         if let Some(oid) = object_ids::written_oid(text) {
             return Ok(oid);
         }
+        let text = &*self.catalog.spelled(text);
         let plain = || match <[String; 1]>::try_from(parts_of_name(text)?) {
             Ok([name]) => Ok(name),
             Err(_) => Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax")),

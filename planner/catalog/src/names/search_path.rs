@@ -54,7 +54,7 @@ fn names(text: &str) -> Option<Vec<String>> {
             name = whole;
         } else {
             let end = rest.find([',', ' ', '\t', '\n', '"']).unwrap_or(rest.len());
-            name = rest[..end].to_lowercase();
+            name = rest[..end].to_ascii_lowercase();
             rest = rest[end..].trim_start();
             if name.is_empty() {
                 return None;
@@ -99,11 +99,18 @@ impl SearchPath {
         if catalog.kept_schemas().next().is_none() && *self == *DEFAULT && is_open(PUBLIC) {
             return public_alone();
         }
-        let names = self.0.iter().map(|name| if name == USER { user } else { name });
+        let is_folded = |name: &str| {
+            !name.is_ascii() && !catalog.has_schema(name) && catalog.folds_all_letters()
+        };
+        let names = self.0.iter().map(|name| match name.as_str() {
+            USER => user.to_owned(),
+            name if is_folded(name) => name.to_lowercase(),
+            name => name.to_owned(),
+        });
         let mut there: Vec<String> = Vec::with_capacity(self.0.len());
         for name in names.filter(|name| catalog.has_schema(name) && is_open(name)) {
-            if there.iter().all(|known| known != name) {
-                there.push(name.to_owned());
+            if !there.contains(&name) {
+                there.push(name);
             }
         }
         there.into()

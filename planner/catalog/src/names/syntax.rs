@@ -38,7 +38,7 @@ pub fn user_type_name(name: &ObjectName, names: Names<'_>) -> Option<QualifiedNa
 pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<QualifiedName> {
     object_name(
         &Parser::new(&Postgres)
-            .try_with_sql(text)
+            .try_with_sql(&names.spelled(text))
             .map_err(parser_error)?
             .parse_object_name(false)
             .map_err(parser_error)?,

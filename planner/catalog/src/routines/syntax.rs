@@ -41,6 +41,7 @@ pub fn name(r: &mut Reader<'_>, kind: Option<RoutineKind>) -> SqlResult<RoutineN
 /// # Errors
 /// `42601`, `3F000`
 pub fn routine_named(text: &str, names: Names<'_>) -> SqlResult<RoutineName> {
+    let text = &*names.spelled(text);
     let tokens = tokenize(text)?;
     let mut r = Reader::new(&tokens, text);
     let mut routine = name(&mut r, None)?;

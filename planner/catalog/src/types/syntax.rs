@@ -129,6 +129,7 @@ pub fn qualified_user_type(text: &str, names: Names<'_>) -> Option<String> {
 /// # Errors
 /// `42704` if there is none.
 pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
+    let text = &*names.spelled(text);
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
     let written = parser.parse_data_type().map_err(parser_error)?;
     let named = named_oids(&written, names).filter(|_| parser.peek_token().token == Token::EOF);

@@ -120,7 +120,7 @@ pub fn identifiers(v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
                     _ => wrong(None),
                 });
             }
-            part = rest[..end].to_lowercase();
+            part = rest[..end].to_ascii_lowercase();
             rest = &rest[end..];
         }
         parts.push(of_string(part));

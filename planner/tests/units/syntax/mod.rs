@@ -1,5 +1,6 @@
 //! The tests of `planner/syntax`.
 
+mod capitals;
 mod chains;
 mod inference;
 mod legacy_strings;
