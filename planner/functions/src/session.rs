@@ -117,6 +117,8 @@ pub const IS_OTHER_TEMPORARY: &str = "pg_is_other_temp_schema";
 pub const DEFAULT_RIGHTS: &str = "acldefault";
 /// Whether the role has any privilege on a relation, or on a column if one is named.
 pub const IS_ACCESSIBLE: &str = "pg_is_accessible";
+/// In place of that column, asks for the rights of the owner.
+pub const AS_OWNER: &str = "\u{1}owner";
 
 /// Returns the name of an object of text search, if the role may look into its schema.
 pub const PERMITTED_NAME: &str = "pg_permitted_name";

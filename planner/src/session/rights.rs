@@ -8,7 +8,7 @@ use quorate_catalog::roles::privileges::may_use_schema;
 use quorate_catalog::roles::{Access, DATABASE_OWNER, On, RIGHTS, Rights, Sort, denied, role_oid};
 use quorate_catalog::schemas::{PG_CATALOG, PG_CATALOG_OID, PUBLIC_OID, SYSTEM_SCHEMAS};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
-use quorate_functions::session::{HAS_ROLE, ROW_SECURITY, USER_BY_ID};
+use quorate_functions::session::{AS_OWNER, HAS_ROLE, ROW_SECURITY, USER_BY_ID};
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -209,6 +209,9 @@ pub(super) fn is_accessible(
     };
     let on = On::Object(id);
     let name = text_of(&args[1]);
+    if name == AS_OWNER {
+        return Ok(Datum::Bool(access.has_rights_of(who, access.owner(on))));
+    }
     let columns = catalog
         .table_by_id(id)
         .map(|table| &table.columns)

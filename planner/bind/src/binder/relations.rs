@@ -10,7 +10,7 @@ use quorate_catalog::roles::privileges::{Need, SECRET_TABLES};
 use quorate_catalog::row::version;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, SequenceDef, TableDef};
-use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
+use quorate_functions::session::{AS_OWNER, ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
 use quorate_syntax::names::folded;
 use quorate_types::collation::{Bytewise, Derived, Origin};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -616,6 +616,16 @@ impl<'a> Binder<'a> {
                 .iter()
                 .find(|attribute| attribute.name == "column_name")
                 .map_or(Expr::text(""), |attribute| attribute.expr.clone());
+            if let Some(shown) = item.columns.iter_mut().find(|of| of.name == "view_definition") {
+                let asked = vec![guard.expr.clone(), Expr::text(AS_OWNER)];
+                let owns = self.call(IS_ACCESSIBLE, asked)?;
+                let ty = shown.expr.ty;
+                let branches = vec![owns, shown.expr.clone(), Expr::null(ty)];
+                let value = Expr::new(Kind::Case, ty, branches);
+                let col = self.column_for(&shown.name, &value);
+                shown.expr = self.column(col);
+                constants.push((col, value));
+            }
             rel = rel.filter(vec![self.call(IS_ACCESSIBLE, vec![guard.expr, column])?]);
         }
         Ok((rel.compute(constants), item))
