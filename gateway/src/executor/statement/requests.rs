@@ -271,9 +271,9 @@ impl Executor {
         // A replay of the block would not repeat the command's effects on the session.
         self.configured = true;
 
-        let role = overrides
-            .role
-            .map(|role| (ROLE.to_owned(), with_id(self.txn.catalog().access().name_of(role), role)));
+        let role = overrides.role.map(|role| {
+            (ROLE.to_owned(), with_id(self.txn.catalog().access().name_of(role), role))
+        });
         let settings: Vec<_> = overrides
             .settings
             .iter()
