@@ -255,11 +255,9 @@ async fn a_session_gains_nothing_from_a_new_role_with_its_name() {
 
 #[tokio::test]
 async fn a_chosen_role_is_not_the_next_one_with_its_name() {
-    for choice in [
-        "SET ROLE app",
-        "SET SESSION AUTHORIZATION app",
-        "SELECT set_config('role', 'app', false)",
-    ] {
+    for choice in
+        ["SET ROLE app", "SET SESSION AUTHORIZATION app", "SELECT set_config('role', 'app', false)"]
+    {
         let mut first = superuser().await;
         run(&mut first, "CREATE ROLE app; CREATE ROLE strong SUPERUSER").await.unwrap();
         let mut acting = session(&first.gateway);

@@ -254,7 +254,8 @@ mod tests {
                 assert_eq!(text, wanted.as_bytes(), "{name} at {end}");
             }
         }
-        for (name, lacks) in [("KOI8U", "ў"), ("BIG5", "А"), ("EUC_JP", "ⅰ"), ("LATIN5", "€")] {
+        for (name, lacks) in [("KOI8U", "ў"), ("BIG5", "А"), ("EUC_JP", "ⅰ"), ("LATIN5", "€")]
+        {
             assert!(TextEncoding::named(name).unwrap().encode(lacks).is_err(), "{name}");
         }
     }
