@@ -5,14 +5,14 @@ use std::task::{Context, ready};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_bind::tree::{Expr, Op};
+use quorate_bind::tree::{Expr, Kind, Op};
 use quorate_catalog::IndexId;
 use quorate_catalog::kv::{KvTxn, RowLock};
 use quorate_types::error::SqlResult;
 
 use super::reads::GETS_PER_REQUEST;
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted, finish, row, slots};
-use crate::plan::{Node, Plan};
+use crate::plan::{Node, Plan, Planned};
 use crate::{Frame, RowBuffer, Slot};
 
 struct Lock {
@@ -21,6 +21,8 @@ struct Lock {
     columns: Vec<Slot>,
     /// How many more rows the result takes.
     left: u64,
+    /// The most rows that are locked together.
+    at_once: u64,
     rows: RowBuffer,
     /// For each row, the key in each of the tables.
     row_keys: Vec<Option<Bytes>>,
@@ -76,8 +78,7 @@ impl Operator for Lock {
             if self.row_keys.is_empty() {
                 self.rows.clear();
             }
-            while !self.is_input_done
-                && (self.rows.len() as u64) < self.left.clamp(1, GETS_PER_REQUEST as u64)
+            while !self.is_input_done && (self.rows.len() as u64) < self.left.clamp(1, self.at_once)
             {
                 self.is_input_done = !ready!(self.input.next(frame, cx))?;
                 if !self.is_input_done {
@@ -108,6 +109,19 @@ impl Operator for Lock {
     }
 }
 
+/// Whether a statement calls a volatile routine while it finds its rows.
+fn searches_with_routine(planned: &Planned) -> bool {
+    let is_call = |part: &Expr| matches!(&part.kind, Kind::Routine(call) if call.is_volatile());
+    let has_call = |expr: &Expr| expr.contains(&is_call);
+    let values = planned.subplans.iter().flat_map(|one| one.values.iter().chain(&one.probes));
+    let outputs = planned.ctes.iter().flatten().flat_map(|query| &query.outputs);
+    let mut is_found = values.chain(outputs).any(has_call);
+    for plan in planned.trees() {
+        plan.visit(&mut |node| is_found |= node.exprs().into_iter().any(has_call));
+    }
+    is_found
+}
+
 impl Builder<'_> {
     pub(super) fn lock(&mut self, plan: &Plan, locks: &[(Expr, RowLock)]) -> SqlResult<Boxed> {
         let mut below = &plan.inputs[0];
@@ -126,11 +140,16 @@ impl Builder<'_> {
         let keys =
             values.into_iter().zip(locks).map(|((slot, _), (_, how))| (slot, *how)).collect();
         let (columns, (rows, row_keys, locked)) = (slots(&plan.live), Default::default());
+        // A volatile routine must see what the statement has written for the rows before.
+        let is_observed = self.planned.writing().next().is_some()
+            && plan.is_volatile(&self.planned.subplans)
+            && searches_with_routine(self.planned);
         Ok(Box::new(Lock {
             input,
             keys,
             columns,
             left: u64::MAX,
+            at_once: if is_observed { 1 } else { GETS_PER_REQUEST as u64 },
             rows,
             row_keys,
             is_input_done: false,
