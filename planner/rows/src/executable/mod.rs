@@ -54,11 +54,25 @@ pub struct Executable {
 struct Instance {
     frame: Frame,
     root: Root,
+    /// The `WITH` queries that write, in the order in which they run.
     writes: Vec<(CteId, Writer)>,
-    /// The `WITH` queries whose rows the statement reads.
-    read_ctes: Vec<CteId>,
+    /// How many of them run before the root.
+    early: usize,
     /// Routines run between the rows, and must see those that are written already.
     is_eager: bool,
+}
+
+/// A `WITH` query that writes, and the `WITH` queries that it reads.
+type Part = ((CteId, Writer), Vec<CteId>);
+
+/// Takes the wanted parts and all that they read, each after those that it reads.
+fn take_parts(parts: &mut Vec<Part>, mut wanted: Vec<CteId>) -> Vec<(CteId, Writer)> {
+    for ((id, _), read) in parts.iter().rev() {
+        if wanted.contains(id) {
+            wanted.extend_from_slice(read);
+        }
+    }
+    parts.extract_if(.., |((id, _), _)| wanted.contains(id)).map(|(write, _)| write).collect()
 }
 
 enum Root {
@@ -213,9 +227,13 @@ impl Executable {
                 .map_or(Ok(Shared::default()), |query| Shared::new(&mut builder, query))
         });
         let shared = shared.collect::<SqlResult<_>>()?;
-        let writes =
-            planned.writes.iter().map(|(id, change)| Ok((*id, Writer::new(&mut builder, change)?)));
-        let writes = writes.collect::<SqlResult<_>>()?;
+        let mut parts: Vec<Part> = Vec::new();
+        for (id, change) in &planned.writes {
+            let known = builder.read_ctes.len();
+            let mut writer = Writer::new(&mut builder, change)?;
+            writer.is_read_back = true;
+            parts.push(((*id, writer), builder.read_ctes.split_off(known)));
+        }
         let root = match &planned.main {
             Main::Change(change) => Root::Change(Box::new(Writer::new(&mut builder, change)?)),
             Main::Query(query) => {
@@ -225,10 +243,15 @@ impl Executable {
                     .map(|(rows, outputs)| Root::Query(rows, outputs))?
             }
         };
-        let read_ctes = builder.read_ctes;
+        let mut writes = take_parts(&mut parts, builder.read_ctes);
+        let early = writes.len();
+        // As in PostgreSQL, the parts that the root does not read follow it, the last one first.
+        while let Some(last) = parts.last().map(|((id, _), _)| *id) {
+            writes.extend(take_parts(&mut parts, vec![last]));
+        }
         (frame.shared, frame.is_spent) = (shared, counts);
         self.built.fetch_add(1, Ordering::Relaxed);
-        Ok(Box::new(Instance { frame, root, writes, read_ctes, is_eager: planned.calls.may_write }))
+        Ok(Box::new(Instance { frame, root, writes, early, is_eager: planned.calls.may_write }))
     }
 
     fn lend(
@@ -341,17 +364,11 @@ impl Instance {
     /// Runs all parts of a statement that writes. Each part sees the tables as they were before the
     /// statement: it reads through a view if it `is_eager`, and else writes after the last row.
     async fn write(&mut self) -> SqlResult<(Execution, Events)> {
-        let Self { frame, root, writes, read_ctes, is_eager } = self;
+        let Self { frame, root, writes, early, is_eager } = self;
         let mut pending = Pending::new(*is_eager);
-        // PostgreSQL runs a `WITH` query that nobody reads after the rest, the last one first. Its
-        // foreign-key events take that place.
-        let mut late_events = Vec::new();
-        for (id, writer) in writes.iter_mut() {
-            let earlier = (!read_ctes.contains(id)).then(|| std::mem::take(&mut pending.events));
-            writer.is_read_back = true;
+        let (before, after) = writes.split_at_mut(*early);
+        for (id, writer) in before {
             frame.shared[id.0].rows = writer.run(frame, &mut pending).await?.1.rows;
-            late_events
-                .extend(earlier.map(|events| std::mem::replace(&mut pending.events, events)));
         }
         let execution = match root {
             Root::Change(writer) => {
@@ -370,7 +387,9 @@ impl Instance {
                 Execution::Rows(rows.into())
             }
         };
-        late_events.into_iter().rev().try_for_each(|events| pending.events.append(events))?;
+        for (id, writer) in after {
+            frame.shared[id.0].rows = writer.run(frame, &mut pending).await?.1.rows;
+        }
         // A client must not see the rows of a statement whose commit then finds a duplicate.
         let shows_rows = !matches!(execution, Execution::Command { returning: None, .. });
         let run = frame.run()?.clone();
