@@ -36,9 +36,10 @@ impl Planner {
                 needs.retain(Need::is_call);
                 check_needs(catalog, author, &needs)?;
             }
-            // The key of a bound is the parent's code, and must not gain a partition's rights.
+            // The key of a bound is the parent's code, and a domain's check is its author's.
+            // Neither must gain a partition's rights.
             let owner = catalog.access().owner(On::Object(table.id));
-            let would_gain = matches!(sought, Violation::Bound)
+            let would_gain = matches!(sought, Violation::Check(_) | Violation::Bound)
                 && !catalog.access().has_rights_of(author, owner);
             let how = (if would_gain { author } else { owner }, style);
             if self.violating(table, (sought, 1), (catalog, &txn), how).await?.next().await? {
