@@ -184,6 +184,9 @@ impl Executor {
     ) -> Result<Arc<Prepared>, SqlError> {
         let plan = loop {
             let plan = self.planner().current_plan(prepared).await?;
+            if self.txn.use_newest_code(&plan) {
+                continue;
+            }
             if self
                 .txn
                 .enter(&plan.demands.relations, (&self.settings, &prepared.statement.text))

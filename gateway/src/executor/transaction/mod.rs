@@ -23,6 +23,7 @@ use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::plan::Prepared;
 use quorate_proto::Timestamp;
 use quorate_services::schema::catalog::CatalogStore;
 pub(super) use savepoints::Savepoint;
@@ -412,6 +413,25 @@ impl Transaction {
         }) {
             self.catch_up();
         }
+    }
+
+    /// Switches to the newest catalog if a plan may use a view or a routine, and one has changed:
+    /// they lend the rights of their owners. Returns whether the statement must be planned again.
+    pub(crate) fn use_newest_code(&mut self, plan: &Prepared) -> bool {
+        let behind = self.open().filter(|open| !self.store.is_current(&open.schema.view.base));
+        let has_old_code = |open: &Open| {
+            let known = &open.schema.view.base.catalog;
+            let mut used = plan.demands.needs.iter().map(|need| need.relation);
+            let is_code = |id| known.view_by_id(id).is_some() || known.routine_by_id(id).is_some();
+            (plan.may_call_routines() || used.any(is_code))
+                && known.has_other_code_than(&self.store.current())
+        };
+        if !behind.is_some_and(has_old_code) {
+            return false;
+        }
+        let before = self.catalog();
+        self.catch_up();
+        !Arc::ptr_eq(&before, &self.catalog())
     }
 
     /// Switches to the newest catalog that the transaction may use, because a statement needs it.

@@ -122,6 +122,12 @@ impl CatalogSnapshot {
                 || self.views().any(is_given_away))
     }
 
+    /// Whether a later catalog has changed or dropped a view or a routine.
+    pub fn has_other_code_than(&self, later: &Self) -> bool {
+        self.views().any(|view| later.view_by_id(view.id) != Some(view))
+            || self.routines().any(|def| later.routine_by_id(def.id) != Some(def))
+    }
+
     /// The policies of a table for a role and a command, by name.
     pub fn policies<'t>(
         &self,
