@@ -114,6 +114,9 @@ impl Admit for Admission {
             return Err(messages::under_way(&table.name));
         }
         self.privileges.check_demands(demands)?;
+        if self.is_historical {
+            self.privileges.check_same_policies(&demands.needs)?;
+        }
         self.choose_locking(demands, txn);
         Ok(())
     }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use quorate_planner::catalog::policies::PolicyCommand;
 use quorate_planner::catalog::roles::hba::{HBA, ONLY_DATABASE, Rules};
 use quorate_planner::catalog::roles::privileges::{self, Need, check_needs, check_superuser};
 use quorate_planner::catalog::roles::restricted::is_restricted;
@@ -295,6 +296,31 @@ impl Privileges {
             Some(_) => self.check_needs(&demands.needs),
             None => demands.check_role(&self.catalog, self.role),
         }
+    }
+
+    /// Checks that the newest catalog has the same policies for a plan. A historical block cannot
+    /// switch to that catalog.
+    ///
+    /// # Errors
+    /// `40001`
+    pub(super) fn check_same_policies(&self, needs: &[Need]) -> Result<(), SqlError> {
+        let Some(newer) = &self.newer else { return Ok(()) };
+        let applied = |catalog: &CatalogSnapshot, need: &Need| {
+            let table = catalog.table_by_id(need.relation)?;
+            let owner = |view| catalog.access().owner(On::Object(view));
+            let role = need.role_of.map_or(self.role, owner);
+            let policies = catalog.policies(table, role, PolicyCommand::Select);
+            let policies = Vec::from_iter(policies.into_iter().cloned());
+            catalog.has_row_security(table, role).then_some(policies)
+        };
+        let is_changed = |need: &Need| {
+            applied(newer, need).is_some_and(|now| applied(&self.catalog, need) != Some(now))
+        };
+        if needs.iter().any(is_changed) {
+            let message = "row-level security was changed while the transaction was running";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+        }
+        Ok(())
     }
 
     /// Checks that the current role may use the schema of a name.

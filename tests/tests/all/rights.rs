@@ -41,6 +41,22 @@ async fn an_open_block_loses_the_policies_of_a_revoked_role() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_historical_block_fails_if_other_policies_apply() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    let user = session(&database).await;
+    let made = "CREATE ROLE archivist BYPASSRLS; CREATE TABLE doc AS SELECT 0 AS n;
+                GRANT SELECT ON doc TO archivist; ALTER TABLE doc ENABLE ROW LEVEL SECURITY";
+    text(&admin, made).await;
+    text(&user, "SET ROLE archivist").await;
+    let moment = text(&admin, "SELECT clock_timestamp() FROM pg_sleep(0.3)").await;
+    text(&user, &format!("BEGIN AS OF SYSTEM TIME '{moment}'")).await;
+    assert_eq!(text(&user, "SELECT count(*) FROM doc").await, "1");
+    text(&admin, "ALTER ROLE archivist NOBYPASSRLS").await;
+    assert_eq!(refusal(&user, "SELECT count(*) FROM doc").await, "40001");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_historical_read_is_refused_if_a_policy_reads_a_table() {
     let database = Database::create().await;
     let client = session(&database).await;
