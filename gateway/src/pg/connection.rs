@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use pgwire::messages::PgWireFrontendMessage as Message;
 use quorate_planner::error::SqlError;
+use quorate_planner::types::binary::not_utf8;
 use quorate_replication::command::Command;
 
-use super::frequent;
 use super::wire::{Phase, Wire, WireError, decode};
+use super::{frequent, shape};
 use crate::notifications::Listener;
 use crate::session::portals::{Failure, violation};
 use crate::session::queue::{Entry, Turn};
@@ -187,6 +188,9 @@ impl Connection {
                 let call =
                     super::function_call::answer(&frame[5..], &mut self.session, &mut self.wire);
                 return Ok(Box::pin(call).await);
+            }
+            None if !self.skipping_to_sync && !shape::has_valid_text(frame[0], &frame[5..]) => {
+                return Ok(Box::pin(self.refuse(not_utf8(), frame[0] == b'P')).await);
             }
             None => {
                 message = decode(frame, Phase::Running)?;

@@ -48,6 +48,17 @@ pub fn fits(kind: u8, body: &[u8]) -> bool {
     walk(kind, &mut Body(body)).is_some()
 }
 
+/// Whether the strings of a `Query` or a `Parse` are UTF-8. `pgwire` would replace other bytes.
+pub fn has_valid_text(kind: u8, body: &[u8]) -> bool {
+    let strings = match kind {
+        b'Q' => 1,
+        b'P' => 2,
+        _ => 0,
+    };
+    let mut body = Body(body);
+    (0..strings).map_while(|_| body.string()).all(|text| str::from_utf8(text).is_ok())
+}
+
 fn walk(kind: u8, body: &mut Body<'_>) -> Option<()> {
     match kind {
         b'Q' | b'f' => _ = body.string()?,

@@ -7,7 +7,7 @@ use bytes::{BufMut as _, BytesMut};
 use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
-use quorate_tests::wire::{Mode, Url, WireClient, message, put_cstr};
+use quorate_tests::wire::{Mode, Reply, Url, WireClient, message, put_cstr};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
@@ -246,4 +246,25 @@ async fn a_failed_pipeline_undoes_its_first_schema_change() {
     let new = "CREATE TABLE new (n int PRIMARY KEY)";
     let (answers, _) = run(&[new, "ALTER TABLE new SPLIT AT VALUES (5)", "TABLE new"]).await;
     assert!(answers.iter().all(|answer| !answer.starts_with('E')), "{answers:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_that_is_not_utf8_is_refused() {
+    let _permit = permit::busy().await;
+    let (cluster, node) = cluster().await;
+    let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
+    let text = b"INSERT INTO stock VALUES (100, 1, 'M\xfcller')\0";
+
+    let mut all = message(b'P', |body| body.put_slice(&[&b"\0"[..], text, b"\0\0"].concat()));
+    all.put(message(b'B', |body| body.put_slice(&[0; 8])));
+    all.put(message(b'E', |body| body.put_slice(&[0; 5])));
+    client.0.send(&all).await.expect("it is sent");
+    assert_eq!(client.pipeline(&[]).await, ["E22021"]);
+
+    client.run("BEGIN").await;
+    client.0.send(&message(b'Q', |body| body.put_slice(text))).await.expect("it is sent");
+    let reply = client.0.until_ready(Reply::default()).await.expect("it answers");
+    assert_eq!(reply.error.expect("it is refused").sqlstate(), "22021");
+    assert_eq!(reply.status, b'E');
+    client.run("ROLLBACK").await;
 }
