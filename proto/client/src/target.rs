@@ -1,5 +1,6 @@
 //! The servers of an address, and how to log in there.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -39,6 +40,14 @@ fn is_idle(name: &str, value: &str) -> bool {
         ]
         .contains(&name),
     }
+}
+
+/// Reads an address by the rules of `tokio-postgres`.
+fn config_of(address: &str) -> Result<Config, ClientError> {
+    address.parse().map_err(|error: tokio_postgres::Error| {
+        let source = std::error::Error::source(&error).map(ToString::to_string);
+        ClientError::Address(source.unwrap_or_else(|| error.to_string()))
+    })
 }
 
 /// Where a server is.
@@ -113,21 +122,25 @@ impl Target {
         let bad = |reason: String| ClientError::Address(reason);
         let (url, encryption) = Encryption::take_from(url).map_err(bad)?;
         let mut password_file = None;
+        // In libpq such a parameter replaces earlier values. `tokio-postgres` would add it to them.
+        let mut last_pairs = BTreeMap::new();
         let url = take_parameters(&url, |name, value| {
+            if matches!(name, "host" | "hostaddr" | "port") {
+                last_pairs.insert(name.to_owned(), pair(name, &value));
+                return true;
+            }
             let is_taken = name == "passfile" || is_idle(name, &value);
             password_file = (name == "passfile").then(|| value.into()).or(password_file.take());
             is_taken
         });
-        let config: Config =
-            url.map_err(bad)?.parse().map_err(|error: tokio_postgres::Error| {
-                let source = std::error::Error::source(&error).map(ToString::to_string);
-                bad(source.unwrap_or_else(|| error.to_string()))
-            })?;
-        let ports = config.get_ports();
+        let config = config_of(&url.map_err(bad)?)?;
+        let named = config_of(&Vec::from_iter(last_pairs.into_values()).join(" "))?;
+        let ports = if named.get_ports().is_empty() { &config } else { &named }.get_ports();
         let port = |index: usize| ports.get(index).or(ports.first()).copied();
-        let mut hosts = config.get_hosts().to_vec();
+        let hosts = if named.get_hosts().is_empty() { &config } else { &named }.get_hosts();
+        let mut hosts = hosts.to_vec();
         if hosts.is_empty() {
-            hosts.extend(config.get_hostaddrs().iter().map(|host| Host::Tcp(host.to_string())));
+            hosts.extend(named.get_hostaddrs().iter().map(|host| Host::Tcp(host.to_string())));
         }
         if hosts.is_empty() && config.get_dbname().is_some() {
             let usual = variable("PGHOST").unwrap_or_else(|| SOCKETS.into());
@@ -294,6 +307,20 @@ mod tests {
             Target::parse("hostaddr=10.0.0.1").expect("parses").servers(),
             ["10.0.0.1:5432"]
         );
+    }
+
+    #[test]
+    fn a_later_host_or_port_replaces_an_earlier_one() {
+        for (address, servers) in [
+            ("postgres://me@h/d?port=6000", "h:6000"),
+            ("postgres://me@h:1/d?port=2", "h:2"),
+            ("postgres://me@h:1/d?host=other", "other:1"),
+            ("postgres://me@localhost/d?host=/run/db", "/run/db/.s.PGSQL.5432"),
+            ("postgres:///d?host=a,b&port=1,2", "a:1 b:2"),
+            ("host=a port=1 host=b port=2", "b:2"),
+        ] {
+            assert_eq!(Target::parse(address).expect(address).servers().join(" "), servers);
+        }
     }
 
     #[test]
