@@ -46,6 +46,11 @@ pub const CHANGES: &[Change] = &[
     Change { format: 38, words: &["gcd", "websearch_to_tsquery"], needs_collation: false },
     Change { format: 38, words: &["russian"], needs_collation: false },
     Change {
+        format: Feature::Corrections.format(),
+        words: &["uuid_extract_timestamp"],
+        needs_collation: false,
+    },
+    Change {
         format: 38,
         words: &["json_to_tsvector", "jsonb_to_tsvector"],
         needs_collation: false,

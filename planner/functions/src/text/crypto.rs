@@ -65,13 +65,7 @@ pub(crate) fn define(all: &mut Registry) {
         Ok(standard(&v[0])?.map_or(Datum::Null, |uuid| Datum::Int(uuid.get_version_num() as i64)))
     });
     all.add("uuid_extract_timestamp(uuid) timestamptz", |_, v| {
-        let uuid = standard(&v[0])?.filter(|uuid| matches!(uuid.get_version_num(), 1 | 7));
-        let time = uuid.and_then(|uuid| Some(uuid.get_timestamp()?.to_unix()));
-        Ok(time.map_or(Datum::Null, |(seconds, nanos)| {
-            Datum::Int(
-                (seconds as i64).saturating_mul(1_000_000).saturating_add(i64::from(nanos / 1_000)),
-            )
-        }))
+        Ok(standard(&v[0])?.and_then(time_of).map_or(Datum::Null, Datum::Int))
     });
     all.add("uuid_nil() uuid", |_, _| uuid(Uuid::nil()));
     all.add("uuid_ns_dns() uuid", |_, _| uuid(Uuid::NAMESPACE_DNS));
@@ -93,6 +87,19 @@ fn standard(value: &Datum<'_>) -> SqlResult<Option<Uuid>> {
     Ok(Uuid::from_slice(value.bytes()?)
         .ok()
         .filter(|uuid| uuid.get_variant() == uuid::Variant::RFC4122))
+}
+
+/// The microseconds since 1970 in a uuid. The library's conversion wraps around before that year.
+fn time_of(uuid: Uuid) -> Option<i64> {
+    let (low, middle, high, _) = uuid.as_fields();
+    match uuid.get_version_num() {
+        1 => {
+            let ticks = i64::from(high & 0xfff) << 48 | i64::from(middle) << 32 | i64::from(low);
+            Some(ticks / 10 - TICKS_TO_1970.cast_signed() / 10)
+        }
+        7 => Some((i64::from(low) << 16 | i64::from(middle)) * 1_000),
+        _ => None,
+    }
 }
 
 fn invalid(message: impl Into<String>) -> SqlError {
