@@ -90,8 +90,16 @@ const OLD_NAMES: &str = "colstrength=ks colalternate=ka colcaselevel=kc colnumer
     identical=identic yes=true no=false non-ignorable=noignore phonebook=phonebk traditional=trad";
 
 /// The options that would change the order of a language, but that the collator does not follow.
-const IGNORED_OPTIONS: [(&str, &str); 4] =
-    [("th-", "-ka-noignore-"), ("fr-ca-", "-kb-false-"), ("", "-posix-"), ("", "-vt-")];
+const IGNORED_OPTIONS: [(&str, &str); 5] = [
+    ("th-", "-ka-noignore-"),
+    ("fr-ca-", "-kb-false-"),
+    ("de-", "-co-search-"),
+    ("", "-posix-"),
+    ("", "-vt-"),
+];
+
+/// The languages that have their own alphabet in PostgreSQL, but no rules in the collator's data.
+const LACKING_LANGUAGES: [&str; 5] = ["haw-", "kl-", "lkt-", "se-", "smn-"];
 
 /// The language tag of a locale such as `de_AT@colStrength=primary`.
 pub fn language_tag(locale: &str) -> String {
@@ -141,13 +149,17 @@ impl Collation {
         Ok(Self { name, locale, is_deterministic, version: VERSION.to_owned(), ctype: None })
     }
 
-    /// Refuses a new use of a locale with an option that would be ignored. Stored definitions keep
+    /// Refuses a new use of a locale whose rules would be ignored. Stored definitions keep
     /// the order that they have had.
     ///
     /// # Errors
     /// `0A000`
     pub fn check_options(&self) -> SqlResult<()> {
         let tag = format!("{}-", language_tag(self.locale.as_deref().unwrap_or_default()));
+        if LACKING_LANGUAGES.iter().any(|language| tag.starts_with(language)) {
+            let name = &self.name;
+            return Err(SqlError::unsupported(format_args!("the order of \"{name}\"")));
+        }
         let is_ignored =
             |(language, option): &&(&str, &str)| tag.starts_with(language) && tag.contains(option);
         match IGNORED_OPTIONS.iter().find(is_ignored) {
