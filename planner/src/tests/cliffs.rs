@@ -293,3 +293,11 @@ fn a_look_up_by_a_foreign_key_of_two_columns_expects_its_rows() {
     let (_, of_sales) = plan.split_once(" on sale ").expect(&plan);
     assert!(of_sales.split(')').next().is_some_and(|costs| costs.contains("rows=8 ")), "{plan}");
 }
+
+#[test]
+fn values_above_a_correlated_aggregate_are_not_copied_into_each_other() {
+    let db = database("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)");
+    let counted = String::from("SELECT count(*) x FROM t b WHERE b.id = a.id");
+    let doubled = (0..40).fold(counted, |inner, _| format!("SELECT x + x x FROM ({inner}) s"));
+    assert_eq!(rows(&db, &format!("SELECT count(*) FROM t a WHERE id < ({doubled})")), "2");
+}

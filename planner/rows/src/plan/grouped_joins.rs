@@ -15,7 +15,7 @@ use quorate_types::keyenc::{self, Datum};
 use super::barriers::is_harmless;
 use super::cost::Want;
 use super::physical::Planner;
-use super::pushdown::{push, reads_any};
+use super::pushdown::{push, reads_any, substituted};
 use super::restrictions::under_cast;
 use super::{Node, Plan};
 
@@ -66,9 +66,7 @@ impl Grouping {
         let mut rel = &subquery.rel;
         while let Op::Compute(values) = &rel.op {
             for (col, computed) in values.iter().rev() {
-                value.replace(&mut |part| {
-                    (part.as_column() == Some(*col)).then(|| computed.clone())
-                });
+                value = substituted(&value, |read| (read == *col).then_some(computed))?;
             }
             rel = &rel.inputs[0];
         }
