@@ -93,6 +93,7 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
         r#"SELECT FROM repeat(U&'\FDFA', 40000000) t ORDER BY t COLLATE "und-x-icu""#,
         "SELECT array_to_string(array_fill(1, ARRAY[10000]), repeat('x', 10000000))",
         "SELECT format(repeat('%1$s', 100000), repeat('x', 1000000))",
+        &format!("SELECT {}repeat('\"', 9999){}", "ROW(".repeat(20), ")".repeat(20)),
         "SELECT to_char(1.5, repeat('9', 100000000))",
         r"SELECT repeat('a', 300000) ~ ('^(a)(b?)(?:\1' || repeat('\2', 100) || ')*$')",
         &format!("SELECT concat(v{}) FROM w", ", c".repeat(1_000)),

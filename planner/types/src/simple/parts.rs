@@ -6,8 +6,9 @@
 
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::{Datum, owned};
+use crate::memory::Ledger;
 use crate::value::{value_bytes, value_from};
-use crate::{PgType, binary, text};
+use crate::{PgType, binary, text, watchdog};
 
 /// Puts both halves together.
 pub(super) fn join(mut key: Vec<u8>, parts: &[u8]) -> Vec<u8> {
@@ -117,7 +118,11 @@ pub(super) fn write(
 ) -> SqlResult<()> {
     let Some(mut part) = text::to_text(value, ty)? else { return Ok(()) };
     let is_special = |c: char| "\"\\, \t\n\r\u{b}\u{c}".contains(c) || brackets.contains(c);
+    watchdog::progress(part.len());
     if part.is_empty() || part.contains(is_special) {
+        // Each level doubles the quotes, and the rows for a client are written unwatched.
+        let mut memory = Ledger::shared().working_memory();
+        memory.set(part.len().saturating_mul(2))?;
         part = format!("\"{}\"", part.replace('\\', "\\\\").replace('"', "\"\""));
     }
     out.extend_from_slice(part.as_bytes());
