@@ -103,6 +103,12 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
             FOR n IN 1..5000 LOOP r := NULL; OPEN r FOR SELECT long FROM w; END LOOP; END $$",
         "DO $$ BEGIN FOR n IN 1..1000000 LOOP
             PERFORM pg_notify('c', n || repeat('x', 7000)); END LOOP; END $$",
+        "CREATE TABLE pair (a text, b int, PRIMARY KEY (a, b)); SELECT FROM pair
+        WHERE a = repeat('x', 1000000) AND b = ANY (ARRAY(SELECT generate_series(1, 100000)))",
+        "CREATE TABLE bounded (a int, b text, PRIMARY KEY (a, b)); SELECT FROM bounded
+        WHERE a = ANY (ARRAY(SELECT generate_series(1, 100000))) AND b > repeat('x', 1000000)",
+        "CREATE TABLE tagged (k text PRIMARY KEY, a int[]); CREATE INDEX ON tagged USING gin (a);
+        INSERT INTO tagged SELECT repeat('x', 500000), ARRAY(SELECT generate_series(1, 20000))",
         "CREATE FUNCTION deep(v text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN deep(v);
             EXCEPTION WHEN division_by_zero THEN RETURN 0; END $$;
         SELECT deep(repeat('x', 5000000))",

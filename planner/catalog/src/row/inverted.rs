@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use quorate_txn::keys::{plain, prefix_end};
-use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::value::corrupt;
+use quorate_types::{PgType, watchdog};
 
 use crate::kv::Span;
 use crate::{ColumnId, IndexDef, IndexId, TableDef};
@@ -37,6 +37,7 @@ pub fn keys<'a>(
         for term in scheme.terms(&value_of(part.column)?, ty)? {
             let mut key = term_key(&prefix, place, &term)?;
             key.extend_from_slice(&plain(&row)[prefix.len()..]);
+            watchdog::progress(key.len());
             keys.push(key.into());
         }
     }

@@ -9,11 +9,11 @@ use quorate_catalog::partitions::KeySpan;
 use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::arrays::elements;
 use quorate_txn::keys::plain;
-use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{self, Datum};
+use quorate_types::{PgType, watchdog};
 
 use super::{Builder, Reset};
 use crate::arena::Arena;
@@ -39,7 +39,10 @@ impl KeySet {
                 *key = def.stored_key(index, std::mem::take(key))?;
             }
             let spans = std::mem::take(&mut self.spans).into_iter();
-            self.spans.extend(spans.flat_map(|span| def.stored_spans(index, span)));
+            for span in spans.flat_map(|span| def.stored_spans(index, span)) {
+                watchdog::progress(span.start.len() + span.end.len());
+                self.spans.push(span);
+            }
         }
         Ok(())
     }
@@ -151,6 +154,7 @@ impl KeyMaker {
             prefixes = prefixes
                 .iter()
                 .flat_map(|prefix| tails.iter().map(move |tail| [&prefix[..], tail].concat()))
+                .inspect(|key| watchdog::progress(key.len()))
                 .collect();
         }
         if self.is_points {
@@ -158,7 +162,9 @@ impl KeyMaker {
             return Ok(());
         }
         let limits: Vec<&Datum<'_>> = values.collect();
+        let limit_bytes = limits.iter().map(|limit| limit.length()).sum();
         for prefix in prefixes {
+            watchdog::progress(limit_bytes);
             set.spans.extend(self.limited(keys, &prefix, &limits)?.filter(|span| !span.is_empty()));
         }
         Ok(())
