@@ -13,6 +13,7 @@ use pgwire::messages::startup::ParameterStatus;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
+use quorate_planner::memory::Ledger;
 use quorate_planner::types::{Format, PgType, encode_cell, recode};
 
 use crate::executor::{Notice, OutColumn, Status};
@@ -148,6 +149,8 @@ pub fn data_row<'v>(
     scratch: &mut Vec<u8>,
 ) -> Result<(), SqlError> {
     let start = output.len();
+    // A row can show one large value many times.
+    let mut memory = Ledger::shared().working_memory();
     output.put_u8(b'D');
     output.put_i32(0);
     output.put_i16(i16::try_from(cells.columns.len()).map_err(|_| too_wide())?);
@@ -157,7 +160,8 @@ pub fn data_row<'v>(
             continue;
         }
         scratch.clear();
-        let encoded = encode_cell(value, *ty, *format, scratch);
+        let encoded = encode_cell(value, *ty, *format, scratch)
+            .and_then(|()| memory.set(output.len() - start));
         if let Err(e) = encoded.and_then(|()| cells.recode(ty, *format, scratch)) {
             output.truncate(start);
             return Err(e);

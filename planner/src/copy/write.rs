@@ -79,8 +79,12 @@ impl RowWriter {
             let count = i16::try_from(self.columns.len()).unwrap_or(i16::MAX);
             out.extend_from_slice(&count.to_be_bytes());
         }
+        // A row can show one large value many times.
+        let mut memory = quorate_types::memory::Ledger::shared().working_memory();
+        let start = out.len();
         let mut cell = std::mem::take(&mut self.cell);
         for (i, (value, (name, ty))) in values.zip(&self.columns).enumerate() {
+            memory.set(out.len() - start)?;
             let is_null = value.is_null();
             cell.clear();
             if !is_null {

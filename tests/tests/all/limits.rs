@@ -97,6 +97,7 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
         "SELECT to_char(1.5, repeat('9', 100000000))",
         r"SELECT repeat('a', 300000) ~ ('^(a)(b?)(?:\1' || repeat('\2', 100) || ')*$')",
         &format!("SELECT concat(v{}) FROM w", ", c".repeat(1_000)),
+        &format!("SELECT c{} FROM w", ", c".repeat(1_500)),
         &format!("WITH a AS (SELECT random(), {MANY_ROWS}) SELECT count(*) FROM a, a b"),
         &format!("DECLARE c CURSOR WITH HOLD FOR SELECT {MANY_ROWS}; FETCH ALL c"),
         "DO $$ DECLARE r refcursor; long text := repeat('x', 1000000); BEGIN
