@@ -4,7 +4,9 @@ use quorate_bind::Variables;
 use quorate_commands::{Statement, StatementKind};
 use quorate_ddl::DdlOp;
 use quorate_ddl::views::{RelationKind, ViewOp};
-use quorate_syntax::print::literal;
+use quorate_syntax::print::{literal, quoted};
+use quorate_types::array::element_of;
+use quorate_types::collation::CollationId;
 use quorate_types::error::{SqlResult, SqlState};
 use quorate_types::text::to_text;
 use quorate_types::{FormatSettings, PgType, RowType, style};
@@ -30,6 +32,20 @@ fn query_in(statement: &Statement) -> Option<&str> {
             Some(quorate_syntax::tokens::text_of(&statement.text, &tokens[first..]))
         }
         _ => None,
+    }
+}
+
+/// A literal in a type and a collation. The subquery makes the collation implicit, as that of a
+/// variable is.
+fn typed(value: &str, ty: PgType, collation: CollationId) -> String {
+    let cast = format!("CAST({value} AS {ty})");
+    let base = element_of(ty).unwrap_or(ty).uncollated();
+    let is_text = matches!(base, PgType::Text | PgType::Varchar(_) | PgType::Char(_));
+    match CollationId::in_type(ty).unwrap_or(collation) {
+        collation if is_text && collation != CollationId::Default => {
+            format!("CAST((SELECT {cast} COLLATE {}) AS {ty})", quoted(collation.name()))
+        }
+        _ => cast,
     }
 }
 
@@ -64,10 +80,14 @@ pub(crate) fn with_values(
         // Other styles drop digits, or write the abbreviation of a zone.
         let value = style::with(FormatSettings::default(), || to_text(&value, ty))?;
         let value = value.map_or(String::from("NULL"), |value| literal(&value));
-        text.replace_range(
-            start + place.start..start + place.end,
-            &format!("CAST({value} AS {ty})"),
-        );
+        let collation = match RowType::in_type(input.ty).zip(input.field) {
+            Some((row, place)) => {
+                let bytewise = host.context().catalog.bytewise_field(row, place);
+                bytewise.map_or(CollationId::Default, CollationId::Bytewise)
+            }
+            None => variables.collation_of(input.variable),
+        };
+        text.replace_range(start + place.start..start + place.end, &typed(&value, ty, collation));
     }
     let mut command = parsed(&text)?;
     if has_values
