@@ -240,13 +240,24 @@ impl Binder<'_> {
             if self.domain_of(&both[0]) != self.domain_of(&both[1]) {
                 both.iter().for_each(|side| self.leave_domain(side));
             }
-            let (mut values, ty) = self.unify("JOIN/USING", both.clone())?;
+            let (mut values, mut ty) = self.unify("JOIN/USING", both.clone())?;
+            // Only a full join merges the collations. A stored column keeps the type that it has.
+            let is_one_side = !(keeps.left && keeps.right)
+                && both[0].ty.uncollated() == both[1].ty.uncollated()
+                && both[0].ty != both[1].ty
+                && self.is_passing();
+            if is_one_side {
+                values.clone_from(&both);
+                ty = both[usize::from(keeps.right)].ty;
+            }
             on.push(self.compare(CompareOp::Eq, both.remove(0), both.remove(0))?);
             let value = match keeps {
                 Keeps { left: true, right: true } => Expr::new(Kind::Coalesce, ty, values),
                 Keeps { right: true, .. } => values.remove(1),
                 Keeps { left: false, .. }
-                    if values[0].as_column().is_none() && values[1].as_column().is_some() =>
+                    if !is_one_side
+                        && values[0].as_column().is_none()
+                        && values[1].as_column().is_some() =>
                 {
                     values.remove(1)
                 }
