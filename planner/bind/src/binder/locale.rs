@@ -50,13 +50,15 @@ impl Binder<'_> {
             }
             .ordered_by(order));
         };
-        let written = (value.kind == Kind::Row).then(|| value.args.clone());
+        // The fields of a named type have the collations that it declares.
+        let is_written = value.kind == Kind::Row && (row.is_anonymous() || self.reader.is_fixed);
+        let written = is_written.then(|| value.args.clone());
         let field = |(place, ty)| Expr::new(Kind::Field(place), ty, vec![Expr::null(row.ty())]);
         let fields = written.unwrap_or_else(|| row.types().enumerate().map(field).collect());
         let fields = fields.into_iter().map(|field| self.ordered(field));
         let fields = fields.collect::<SqlResult<_>>()?;
         let ordered = self.numbered_row(fields)?;
-        if value.kind == Kind::Row { Ok(ordered) } else { self.convert(value, ordered.ty, false) }
+        if is_written { Ok(ordered) } else { self.convert(value, ordered.ty, false) }
     }
 
     /// A value in the type in which it is sorted.
@@ -121,10 +123,11 @@ impl Binder<'_> {
         let is_sorted = call.is_distinct
             && call.order.is_empty()
             && quorate_functions::aggregates::collects(call.name);
-        if let Some(value) = call.args.first().filter(|value| is_sorted && !value.is_volatile())
-            && self.ordered(value.clone())?.ty != value.ty
-        {
-            call.order.push(SortKey { expr: value.clone(), direction: Default::default() });
+        if let Some(value) = call.args.first().filter(|value| is_sorted && !value.is_volatile()) {
+            let key = self.ordered(value.clone())?;
+            if self.sorted_by(key)?.ty != value.ty {
+                call.order.push(SortKey { expr: value.clone(), direction: Default::default() });
+            }
         }
         call.order = self.ordered_keys(std::mem::take(&mut call.order))?;
         call.ty = self.ordered_extreme(call.name, &mut call.args, call.ty)?;
