@@ -7,6 +7,7 @@ use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::lookup::marked_overload;
 use quorate_catalog::routines::{RoutineDef, RoutineKind, RoutineType, built_in};
 use quorate_functions::resolve::postgres;
+use quorate_types::collation::CollationId;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::composite::Lease;
@@ -232,7 +233,10 @@ impl Binder<'_> {
         let catalog = self.context.catalog;
         let mut types = Vec::new();
         let mut args = Vec::new();
-        let collation = self.shared_collation(written.values());
+        let shared = self.shared_collation(written.values());
+        // As in PostgreSQL, a standard body has the collations with which it was defined.
+        let is_defined = def.has_standard_body() && !self.reader.is_fixed;
+        let collation = if is_defined { CollationId::Default } else { shared };
         let collated = |ty: PgType| ty.with_collated_texts(collation.typed());
         for (place, argument) in def.arguments.iter().enumerate() {
             let mut ty = collated(found.type_of(argument.ty, catalog)?);
@@ -260,7 +264,7 @@ impl Binder<'_> {
             listed_type(&def, columns)?.map_or_else(|| found.type_of(def.result, catalog), Ok)?;
         // The routine's compiled body and its cursors outlive the statement.
         types.iter().chain([&result]).for_each(|ty| Lease::forever(*ty));
-        let result = result.with_collated_texts(collation.typed());
+        let result = result.with_collated_texts(shared.typed());
         Ok((RoutineCall { collation, ..RoutineCall::new(def, types.into(), result)? }, args))
     }
 }
