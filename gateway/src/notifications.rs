@@ -14,7 +14,7 @@
 //! node that does not answer within `NOTIFY_TIMEOUT` may see another order.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -43,6 +43,10 @@ const PAYLOAD_BYTES_MAX: usize = 8000;
 const CHANNEL_BYTES_MAX: usize = 64;
 /// The most notifications queued for one client; beyond it the session is terminated.
 const WAITING_MAX: usize = 100_000;
+/// The most memory of a node's queued notifications; beyond it the slowest client is terminated.
+const QUEUED_BYTES_MAX: usize = 1 << 30;
+/// A session copies about so many bytes of notifications into its output at a time.
+const TAKEN_BYTES_MAX: usize = 256 << 10;
 
 /// A notification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +59,34 @@ pub struct Notification {
     pub payload: String,
     /// The process id of the sending session.
     pub pid: i32,
+}
+
+impl Notification {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.channel.len() + self.payload.len()
+    }
+}
+
+/// A notification that all its listeners on a node share.
+#[derive(Debug)]
+pub struct Queued {
+    /// The notification.
+    pub notification: Notification,
+    /// The bytes of all that are queued on the node.
+    total: Arc<AtomicUsize>,
+}
+
+impl Queued {
+    fn new(notification: Notification, total: &Arc<AtomicUsize>) -> Arc<Self> {
+        total.fetch_add(notification.bytes(), Ordering::Relaxed);
+        Arc::new(Self { notification, total: total.clone() })
+    }
+}
+
+impl Drop for Queued {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.notification.bytes(), Ordering::Relaxed);
+    }
 }
 
 /// The notifications of a transaction, and its `LISTEN` and `UNLISTEN` statements, which take
@@ -178,7 +210,7 @@ pub struct Listener {
     home: DatabaseName,
     activity: Arc<Activity>,
     channels: Mutex<BTreeSet<String>>,
-    waiting: Mutex<VecDeque<Notification>>,
+    waiting: Mutex<VecDeque<Arc<Queued>>>,
     woken: Notify,
 }
 
@@ -213,9 +245,28 @@ impl Listener {
         self.channels.lock().is_empty()
     }
 
-    /// The notifications received since the last call.
-    pub fn take(&self) -> Vec<Notification> {
-        self.waiting.lock().drain(..).collect()
+    /// The oldest queued notifications, as many as are sent at a time.
+    pub fn take(&self) -> Vec<Arc<Queued>> {
+        let mut waiting = self.waiting.lock();
+        let mut taken = Vec::new();
+        let mut bytes = 0;
+        while bytes < TAKEN_BYTES_MAX
+            && let Some(next) = waiting.pop_front()
+        {
+            bytes += next.notification.bytes();
+            taken.push(next);
+        }
+        taken
+    }
+
+    fn waiting_bytes(&self) -> usize {
+        self.waiting.lock().iter().map(|queued| queued.notification.bytes()).sum()
+    }
+
+    /// Ends the session of a client that does not read, rather than drop notifications silently.
+    fn end(&self) {
+        self.activity.end();
+        *self.waiting.lock() = VecDeque::new();
     }
 
     /// Waits until a notification is queued.
@@ -225,19 +276,21 @@ impl Listener {
         }
     }
 
-    fn deliver(&self, notification: &Notification) {
-        if notification.home.as_deref() != self.home.as_deref()
+    fn deliver(&self, queued: &Arc<Queued>) {
+        let notification = &queued.notification;
+        if self.activity.is_ended()
+            || notification.home.as_deref() != self.home.as_deref()
             || !self.channels.lock().contains(&notification.channel)
         {
             return;
         }
         let mut waiting = self.waiting.lock();
         if waiting.len() >= WAITING_MAX {
-            // The client does not read. End its session rather than drop notifications silently.
-            self.activity.end();
+            drop(waiting);
+            self.end();
             return;
         }
-        waiting.push_back(notification.clone());
+        waiting.push_back(queued.clone());
         self.woken.notify_one();
     }
 }
@@ -267,6 +320,7 @@ pub struct Notifications {
     /// The number of reads requested so far.
     asked: AtomicU64,
     is_polling: AtomicBool,
+    queued_bytes: Arc<AtomicUsize>,
 }
 
 impl Notifications {
@@ -277,6 +331,7 @@ impl Notifications {
             seen: tokio::sync::Mutex::default(),
             asked: AtomicU64::default(),
             is_polling: AtomicBool::default(),
+            queued_bytes: Arc::default(),
         })
     }
 
@@ -326,9 +381,21 @@ impl Notifications {
         for row in new {
             // A row of a later release may have another form.
             let Ok(notification) = serde_json::from_slice::<Notification>(&row) else { continue };
-            listeners.iter().for_each(|listener| listener.deliver(&notification));
+            let queued = Queued::new(notification, &self.queued_bytes);
+            listeners.iter().for_each(|listener| listener.deliver(&queued));
+            if self.queued_bytes.load(Ordering::Relaxed) > QUEUED_BYTES_MAX {
+                self.end_slowest();
+            }
         }
         Ok(())
+    }
+
+    /// Frees the longest queue, even if its session has no channels any more.
+    fn end_slowest(&self) {
+        let all = Vec::from_iter(self.listeners.lock().iter().filter_map(Weak::upgrade));
+        if let Some(slowest) = all.iter().max_by_key(|listener| listener.waiting_bytes()) {
+            slowest.end();
+        }
     }
 
     /// Registers a listener, which receives no earlier notifications.
@@ -392,5 +459,32 @@ async fn poll_while_listening(notifications: Weak<Notifications>) {
             notifications.is_polling.store(true, Ordering::SeqCst);
         }
         notifications.poll().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listeners_share_their_notifications_and_take_them_in_portions() {
+        let listeners = [(); 3].map(|()| Listener::new(None, Arc::default()));
+        let channel = String::from("jobs");
+        for listener in &listeners {
+            listener.change([(Some(channel.clone()), true)].iter());
+        }
+        let sent = Notification { home: None, channel, payload: "x".repeat(7000), pid: 1 };
+        let total = Arc::new(AtomicUsize::new(0));
+        for _ in 0..100 {
+            let queued = Queued::new(sent.clone(), &total);
+            listeners.iter().for_each(|listener| listener.deliver(&queued));
+        }
+        assert_eq!(total.load(Ordering::Relaxed), 100 * sent.bytes());
+        for listener in &listeners {
+            let portions = [(); 3].map(|()| listener.take().len());
+            assert!(portions[0] < 50, "{portions:?}");
+            assert_eq!(portions.iter().sum::<usize>(), 100);
+        }
+        assert_eq!(total.load(Ordering::Relaxed), 0);
     }
 }

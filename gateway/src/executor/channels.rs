@@ -6,7 +6,7 @@ use quorate_kvclient::Txn;
 use quorate_planner::error::SqlError;
 
 use super::client::Client;
-use crate::notifications::{Listener, Notification, Notifications, PendingNotifications};
+use crate::notifications::{Listener, Notifications, PendingNotifications, Queued};
 
 /// The channels that a session listens on.
 pub(crate) struct Channels {
@@ -61,8 +61,8 @@ impl Channels {
         self.listener.as_ref().map_or_else(Vec::new, |listener| listener.channels())
     }
 
-    /// The notifications received since the last call.
-    pub fn take_notifications(&self) -> Vec<Notification> {
+    /// The notifications that are sent next.
+    pub fn take_notifications(&self) -> Vec<Arc<Queued>> {
         self.listener.as_ref().map_or_else(Vec::new, |listener| listener.take())
     }
 

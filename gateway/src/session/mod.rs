@@ -196,7 +196,7 @@ impl Session {
         self.executor.settings.reported()
     }
 
-    /// Sends the received notifications to the client.
+    /// Sends the next portion of the received notifications to the client.
     ///
     /// # Errors
     /// The output cannot be written.
@@ -205,7 +205,7 @@ impl Session {
             .channels
             .take_notifications()
             .iter()
-            .try_for_each(|notification| out.put(Answer::Notification(notification)))
+            .try_for_each(|queued| out.put(Answer::Notification(&queued.notification)))
     }
 
     /// The listener to wait on for notifications.
