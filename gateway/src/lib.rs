@@ -145,7 +145,7 @@ impl Gateway {
         let cluster = Cluster::new(&kv);
         let builds = Builds::new(&kv, &cluster);
         let jobs = Jobs::new(&kv, &cluster);
-        let sequences = Sequences::new(&kv, &cluster);
+        let sequences = Sequences::new(&kv, &cluster, &catalog);
         let schema =
             SchemaChanger::new(&kv, &catalog, &planner, &cluster, &builds, &jobs, &sequences);
         let schedules = Schedules::new(&kv, &cluster);

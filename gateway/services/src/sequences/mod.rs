@@ -3,7 +3,7 @@
 //! With `CACHE 1`, the leader of that row's range hands out all values, so they ascend across
 //! gateways (rule Q1). With a larger cache, or below format 24, each gateway reserves blocks. The
 //! rest of a block is lost when the node stops. When a sequence is set, every reachable gateway
-//! discards its block.
+//! discards its block. A restart also rewrites the definition, so no gateway misses it.
 //!
 //! A value is returned at most once, unless the sequence is set back. A transaction that restarts a
 //! sequence keeps the position in its own writes; others see the restart, and the values taken
@@ -45,14 +45,17 @@ use quorate_txn::injected_bugs::Bug;
 use self::ahead::Ahead;
 use crate::cluster::Cluster;
 use crate::config::SEQUENCE_INVALIDATE_TIMEOUT;
+use crate::schema::catalog::CatalogStore;
 
 /// Either right allows `nextval`.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
 /// The values that a recovery skips, unless they are more than a hundredth of those left.
 const LOST_VALUES: i128 = 100_000;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Block {
+    /// The committed definition under which it was reserved, once there is one.
+    origin: Option<Arc<SequenceDef>>,
     next: i64,
     left: i64,
     increment: i64,
@@ -64,6 +67,7 @@ struct Block {
 pub struct Sequences {
     kv: Arc<KvClient>,
     cluster: Arc<Cluster>,
+    catalog: Arc<CatalogStore>,
     blocks: Mutex<HashMap<ObjectId, Block>>,
     /// Serializes the reservation of blocks.
     taking: tokio::sync::Mutex<()>,
@@ -71,10 +75,11 @@ pub struct Sequences {
 
 impl Sequences {
     /// Creates the service of one gateway, without reserved values.
-    pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>) -> Arc<Self> {
+    pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>, store: &Arc<CatalogStore>) -> Arc<Self> {
         Arc::new(Self {
             kv: kv.clone(),
             cluster: cluster.clone(),
+            catalog: store.clone(),
             blocks: Mutex::default(),
             taking: tokio::sync::Mutex::default(),
         })
@@ -94,10 +99,20 @@ impl Sequences {
             && self.has_counter(def))
     }
 
-    /// The next reserved value, if the block has one left.
+    fn committed_definition(&self, id: ObjectId) -> Option<Arc<SequenceDef>> {
+        self.catalog.current().shared_sequence(id).cloned()
+    }
+
+    /// The next reserved value, if the block has one left and its definition was not rewritten.
     fn next(&self, id: ObjectId) -> Option<i64> {
+        let committed = self.committed_definition(id);
         let mut blocks = self.blocks.lock();
         let block = blocks.get_mut(&id).filter(|block| block.left > 0)?;
+        if let Some(def) = committed
+            && !Arc::ptr_eq(block.origin.get_or_insert_with(|| def.clone()), &def)
+        {
+            return None;
+        }
         let value = block.next;
         block.left -= 1;
         block.next = value.wrapping_add(block.increment);
@@ -135,10 +150,11 @@ impl Sequences {
         }
         let now = self.kv.clock().monotonic();
         let size = self.wanted(def, now);
+        let origin = self.committed_definition(def.id);
         let run = self.move_sequence(def, |state| def.take(state, size)).await?;
         let increment = def.increment;
         let next = run.first.wrapping_add(increment);
-        let block = Block { next, left: run.count - 1, increment, size, taken_at: now };
+        let block = Block { origin, next, left: run.count - 1, increment, size, taken_at: now };
         self.blocks.lock().insert(def.id, block);
         Ok(run.first)
     }

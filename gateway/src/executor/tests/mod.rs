@@ -10,6 +10,7 @@ mod garbage;
 mod implicit;
 mod ingestion;
 mod privileges;
+mod sequences;
 mod statistics;
 mod subscribing;
 

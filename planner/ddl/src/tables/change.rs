@@ -89,7 +89,7 @@ pub(crate) fn truncate_all(
 ) -> SqlResult<()> {
     for name in names {
         if let Some(table) = catalog.table(name).filter(|_| restart) {
-            restart_sequences(catalog, table.id, change);
+            restart_sequences(catalog, table.id, change)?;
         }
         truncate(catalog, name, (ObjectId(ids()), now), change)?;
     }
@@ -357,11 +357,20 @@ pub(super) fn count_by(
 }
 
 /// `TRUNCATE … RESTART IDENTITY`
-fn restart_sequences(catalog: &CatalogSnapshot, table: ObjectId, change: &mut CatalogChange) {
+fn restart_sequences(
+    catalog: &CatalogSnapshot,
+    table: ObjectId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
     for def in sequences::change::owned(catalog, table, None) {
         change.writes.push(WriteOp::put(def.key(), def.beginning().encode()));
         change.sequences.push(def.id);
+        if def.cache > 1 {
+            // This ends the blocks of the gateways that miss the request to discard them.
+            change.writes.push(codec::put_sequence(def)?);
+        }
     }
+    Ok(())
 }
 
 fn drop_table(
