@@ -75,7 +75,7 @@ pub const NODE_SILENT_AFTER: Duration = Duration::from_secs(5);
 /// How long a notification is stored.
 pub const NOTIFICATION_TTL: Duration = Duration::from_secs(60);
 /// A gateway that could not read notifications for this long may have missed some. The difference
-/// to their lifetime covers the duration of a commit.
+/// to their lifetime covers the offsets of clocks.
 pub const NOTIFICATION_GAP_MAX: Duration = Duration::from_secs(45);
 /// How long the client of a commit waits for every node to read its notifications.
 pub const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);

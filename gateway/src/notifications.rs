@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_kvclient::internal::delete_all;
+use quorate_kvclient::internal::delete_existing;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
@@ -433,15 +433,16 @@ impl Notifications {
             sender.call(node, Vec::new(), Some(body), NOTIFY_TIMEOUT)
         });
         join_all(asked).await;
-        let before = self.kv.clock().physical().bound_before(NOTIFICATION_TTL).0;
+        let before = self.kv.clock().physical().bound_before(NOTIFICATION_TTL);
         let old = Span::new(
             keys::system_prefix(SystemClass::Notifications),
-            keys::system_key(SystemClass::Notifications, &before.to_be_bytes()),
+            keys::system_key(SystemClass::Notifications, &before.0.to_be_bytes()),
         );
         let kv = self.kv.clone();
         runtime::spawn(async move {
-            // Other gateways may delete the same rows.
-            let _ = delete_all(&kv, old).await;
+            // Other gateways may delete the same rows. A key has the time when its commit began,
+            // which may have taken long.
+            let _ = delete_existing(&kv, old, Some(before)).await;
         });
     }
 }
