@@ -138,6 +138,37 @@ async fn the_upgrade_rebuilds_an_index_whose_routine_is_parsed_differently() {
 }
 
 #[tokio::test]
+async fn the_upgrade_rebuilds_the_indexes_that_reach_a_language_without_its_name() {
+    let (_, _, mut session) = cluster();
+    let gateway = session.gateway.clone();
+    let sql = "CREATE TABLE t (lang regconfig, body text); \
+        CREATE TEXT SEARCH CONFIGURATION mine (COPY = greek); \
+        CREATE TEXT SEARCH CONFIGURATION other (COPY = french); \
+        CREATE FUNCTION parts(text, int) RETURNS text IMMUTABLE RETURN (parse_ident($1))[$2]; \
+        CREATE OPERATOR === (LEFTARG = text, RIGHTARG = int, FUNCTION = parts); \
+        CREATE INDEX by_column ON t USING gin (to_tsvector(lang, body)); \
+        CREATE INDEX by_copy ON t USING gin (to_tsvector('mine', body)); \
+        CREATE INDEX by_stem ON t USING gin (ts_lexize('greek_stem', body)); \
+        CREATE INDEX by_operator ON t ((body === 1)); \
+        CREATE INDEX kept ON t USING gin (to_tsvector('other', body))";
+    for statement in sql.split("; ") {
+        rows(&mut session, statement).await;
+    }
+    overwrite(&gateway, |catalog| {
+        let mut table = table_named(catalog, "t");
+        table.recorded_formats().for_each(|format| *format = 43);
+        put_table(&table).unwrap()
+    })
+    .await;
+    let warnings = gateway.schema.upgrade().await.unwrap();
+    for name in ["by_column", "by_copy", "by_stem", "by_operator", "kept"] {
+        let words = format!("{name} is rebuilt");
+        let is_rebuilt = warnings.iter().any(|warning| warning.message.contains(&words));
+        assert_eq!(is_rebuilt, name != "kept", "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_table_that_has_rows_of_a_temporary_one_can_be_altered() {
     let (_, _, mut session) = cluster();
     let sql = "CREATE TEMP TABLE short (a int); CREATE TYPE pg_temp.pair AS (x int); \

@@ -6,6 +6,7 @@
 //! that is not listed here.
 
 pub mod added;
+mod languages;
 
 use quorate_proto::Feature;
 use quorate_types::array::element_of;
@@ -14,7 +15,9 @@ use quorate_types::{PgType, RowType};
 
 use self::added::may_call;
 use crate::expressions::columns_of;
+use crate::listed::operators::Operator;
 use crate::routines::RoutineDef;
+use crate::routines::aggregates::SupportFunction;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
@@ -153,10 +156,20 @@ impl CatalogSnapshot {
             return None;
         }
         let has_collation = self.may_have_collation(table, sql);
-        if let Some(word) = changed_word_under(has_collation, format, sql) {
+        let changed_in = |text: &str| {
+            changed_word_under(has_collation, format, text)
+                .or_else(|| self.changed_language(format, &text.to_lowercase()))
+        };
+        if let Some(word) = changed_in(sql) {
             return Some(word.to_owned());
         }
-        let named = self.named_in(sql);
+        let function_of = |operator: &Operator| match &operator.function {
+            SupportFunction::Routine(id) => Some(*id),
+            SupportFunction::BuiltIn(_) => None,
+        };
+        let mut named = self.named_in(sql);
+        let used = Vec::from_iter(self.operators().filter(|(def, _)| named.contains(&def.id)));
+        named.extend(used.into_iter().filter_map(|(_, operator)| function_of(operator)));
         named.iter().find_map(|id| self.routine_by_id(*id))?;
         let hidden = self.routines_hidden_since(format);
         let (mut called, mut others): (Vec<_>, Vec<_>) =
@@ -165,13 +178,15 @@ impl CatalogSnapshot {
             let text = Vec::from_iter(caller.defaults().chain([&*caller.body])).join(" ");
             let calls = |def: &&&RoutineDef| may_call(&text, def.name.local());
             let taken_over = hidden.iter().find(calls).map(|def| def.name.local());
-            if let Some(word) = changed_word_under(has_collation, format, &text).or(taken_over) {
+            if let Some(word) = changed_in(&text).or(taken_over) {
                 return Some(word.to_owned());
             }
             let text = text.to_lowercase();
-            called.extend(
-                others.extract_if(.., |def| text.contains(&def.name.local().to_lowercase())),
-            );
+            let used = self.operators().filter(|(_, operator)| text.contains(&operator.symbol));
+            let behind = Vec::from_iter(used.filter_map(|(_, operator)| function_of(operator)));
+            called.extend(others.extract_if(.., |def| {
+                behind.contains(&def.id) || text.contains(&def.name.local().to_lowercase())
+            }));
         }
         None
     }
