@@ -7,7 +7,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::keyenc::{self, Datum};
 use crate::numeric::{Numeric, key_of};
 use crate::value::exact;
-use crate::{PgType, Simple};
+use crate::{PgType, Simple, watchdog};
 
 /// How the values of two types are compared. It is chosen once, when a plan is built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,6 +134,9 @@ pub fn range_of(ty: PgType) -> std::ops::RangeInclusive<i64> {
 pub fn append_key(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
     // One width for all integers lets columns of different sizes share a hash table.
     let ty = if ty.is_integer() || ty.is_oid() { PgType::Int8 } else { ty };
+    if let Datum::Bytes(bytes) = value {
+        watchdog::progress(bytes.len());
+    }
     keyenc::encode(value, ty, out)
 }
 

@@ -87,6 +87,7 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
         &format!(
             "SELECT length(min(s)) FROM (SELECT array_agg(repeat('x', 400000))::text s {rows}) a"
         ),
+        &format!("SELECT count(*) FROM (SELECT DISTINCT v{} FROM w) d", ", v".repeat(1_600)),
         "WITH RECURSIVE r (s) AS (SELECT 'x' UNION ALL SELECT s || s FROM r) SELECT s FROM r",
         "SELECT count(*) FROM w WHERE length(repeat(v, 500) || repeat(c, 100)) > 0",
         "SELECT array_fill(repeat('x', 1000000), ARRAY[100000])",
