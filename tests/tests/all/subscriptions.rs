@@ -403,3 +403,22 @@ async fn a_row_is_found_by_the_values_that_its_columns_have_rounded() {
     assert_eq!(text(&here, "SELECT string_agg(n::text, ' ') FROM keyed").await, "2");
     assert_eq!(shown(&here, "missing_rows").await, "0");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_type_of_a_user_takes_the_values_of_a_built_in_one() {
+    let _permit = permit::busy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let [source, here] = [connect(&postgres.url()).await, connect(demo.url()).await];
+    let table = "CREATE SCHEMA ext; CREATE EXTENSION citext SCHEMA ext;
+        CREATE TABLE t (id int PRIMARY KEY, c ext.citext)";
+    run(&source, table).await;
+    run(&source, "INSERT INTO t VALUES (1, 'Abcdef'); CREATE PUBLICATION p FOR TABLE t").await;
+    run(&here, table).await;
+    run(&here, "CREATE DOMAIN public.citext AS varchar(2)").await;
+    let url = postgres.url();
+    run(&here, &format!("CREATE SUBSCRIPTION s CONNECTION '{url}' PUBLICATION p")).await;
+    wait_for(&here, "following").await;
+    run(&source, "UPDATE t SET id = 2").await;
+    wait_until_equal((&source, "TABLE t"), (&here, "t")).await;
+}

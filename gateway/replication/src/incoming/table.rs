@@ -105,7 +105,9 @@ fn cast_of(catalog: &CatalogSnapshot, column: &ColumnDef) -> String {
         return column.ty.to_string();
     }
     let defined = ObjectId::of_oid(base.oid()).and_then(|id| catalog.name_by_id(id));
-    let name = defined.map_or_else(|| identifier(base.typname()), quoted);
+    // Without a schema, a user's type could hide that of an extension.
+    let built_in = || format!("pg_catalog.{}", identifier(base.typname()));
+    let name = defined.map_or_else(built_in, quoted);
     if element.is_some() { name + "[]" } else { name }
 }
 
