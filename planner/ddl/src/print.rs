@@ -180,7 +180,7 @@ impl<'a> Shown<'a> {
         let path = names::public_alone();
         let resolver = Build::stored(self.catalog, &path, self.system).resolver();
         let is_plain = |sql: &str| !sql.contains(quorate_bind::settings::WITH_SETTINGS);
-        let cast = resolver.expression(sql, Some(table), &Role::PartitionKey).ok();
+        let cast = resolver.stored_expression(sql, Some(table), &Role::PartitionKey).ok();
         cast.filter(|cast| is_plain(cast) && is_plain(sql)).unwrap_or_else(|| sql.to_owned())
     }
 

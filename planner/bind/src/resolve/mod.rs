@@ -200,14 +200,38 @@ impl<'a> Resolver<'a> {
         table: Option<&TableDef>,
         role: &Role,
     ) -> SqlResult<String> {
+        self.expression_by(|binder| binder, sql, table, role)
+    }
+
+    /// The same for a stored expression, which must not come to mean a later cast or type.
+    ///
+    /// # Errors
+    /// Those of binding the expression.
+    pub fn stored_expression(
+        &self,
+        sql: &str,
+        table: Option<&TableDef>,
+        role: &Role,
+    ) -> SqlResult<String> {
+        self.expression_by(Binder::without_path, sql, table, role)
+    }
+
+    fn expression_by(
+        &self,
+        reader: impl Fn(Binder<'a>) -> Binder<'a>,
+        sql: &str,
+        table: Option<&TableDef>,
+        role: &Role,
+    ) -> SqlResult<String> {
         let whole = tree::expression(sql)?;
         let (inner, stated) = settings::split(&whole)?;
         let (inner, stated) = if role.is_fixed() { (inner, stated) } else { (&whole, None) };
         let mut expr = inner.clone();
         let settings = stated.unwrap_or_else(style::current);
         rewrite::prepare(&mut expr, sql.len());
-        let (original, notes) =
-            style::with(settings, || self.given(|binder| binder.noted(&expr, table, role)))?;
+        let (original, notes) = style::with(settings, || {
+            self.given(|binder| reader(binder).noted(&expr, table, role))
+        })?;
         self.check_schemas(notes.objects())?;
         self.check_types(notes.user_types.values().copied())?;
         let read = settings::read_by(&original).into_iter().filter(|read| read.is_recorded());
