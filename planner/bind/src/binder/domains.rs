@@ -9,12 +9,13 @@ use quorate_catalog::{
 use quorate_functions::cast::string;
 use quorate_syntax::tree;
 use quorate_types::array::element_of;
-use quorate_types::collation::{Derived, Origin};
+use quorate_types::collation::{CollationId, Derived, Origin};
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 
+use super::collations::plain_array;
 use super::derivation::with_collation;
 use super::sharing::share;
 use super::{Binder, Purpose};
@@ -68,7 +69,8 @@ impl Binder<'_> {
         let mut all = base.transpose()?.unwrap_or_default();
         all.extend((!domain.nullable).then(|| (shown, "", checked.clone().is_null().negated())));
         for check in &domain.checks {
-            all.push((shown, &check.name, self.domain_condition(&check.sql, checked.clone())?));
+            let value = self.with_base_collation(checked.clone(), domain)?;
+            all.push((shown, &check.name, self.domain_condition(&check.sql, value)?));
         }
         let Some(ty) = element else { return Ok(all) };
         for (_, _, condition) in &mut all {
@@ -85,6 +87,23 @@ impl Binder<'_> {
             None => value,
             bytewise => with_collation(value, Derived::of_bytewise(bytewise, Origin::Implicit)),
         }
+    }
+
+    /// As in PostgreSQL, a domain's checks see a value in the collation of the base type.
+    fn with_base_collation(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
+        let catalog = self.context.catalog;
+        if value.ty == PgType::Name || self.collation_of(&value).collation == CollationId::Default {
+            return Ok(value);
+        }
+        let base = domain.base.as_deref();
+        let ty = match base.and_then(|base| catalog.type_by_id(ObjectId::of_oid(base.oid)?)) {
+            Some(def) if base.is_some_and(|base| !base.is_array) => def.ty(),
+            _ => plain_array(value.ty).unwrap_or(value.ty.uncollated()),
+        };
+        let value = self.convert(value, ty, false)?;
+        let collation = CollationId::in_type(ty)
+            .or_else(|| catalog.bytewise_domain(base?).map(CollationId::Bytewise));
+        Ok(with_collation(value, Derived::new(collation.unwrap_or_default(), Origin::Implicit)))
     }
 
     /// Notes the domain that a value is about to enter, if that gives a parameter its type.

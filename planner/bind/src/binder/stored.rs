@@ -308,7 +308,7 @@ impl Binder<'_> {
         let mut item = match role {
             Role::Default(_) | Role::Trigger => None,
             Role::DomainCheck(ty) => {
-                let col = self.new_column("value", *ty);
+                let col = self.new_column("value", ty.uncollated());
                 Some(Item::new(None, vec![Attribute::new("value", self.column(col))]))
             }
             _ => table.and_then(|def| {
