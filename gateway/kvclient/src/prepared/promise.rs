@@ -217,6 +217,7 @@ impl Preparation {
         description.prepared_at = kv.clock().physical().0;
         plan.description = description.encode_to_vec().into();
         plan.txn.commit_start = start;
+        plan.checks.extend(crate::claims::check(|| kv.clock().now()));
         let rows = rows_in(&plan.writes);
         let (client, outcome) = oneshot::channel();
         let mut driver = Driver::new(kv.clone(), PromiseCoordinator::new(plan)).since(times_off);
