@@ -241,11 +241,10 @@ impl Binder<'_> {
                 both.iter().for_each(|side| self.leave_domain(side));
             }
             let (mut values, mut ty) = self.unify("JOIN/USING", both.clone())?;
-            // Only a full join merges the collations. A stored column keeps the type that it has.
+            // Only a full join merges the collations.
             let is_one_side = !(keeps.left && keeps.right)
                 && both[0].ty.uncollated() == both[1].ty.uncollated()
-                && both[0].ty != both[1].ty
-                && self.is_passing();
+                && both[0].ty != both[1].ty;
             if is_one_side {
                 values.clone_from(&both);
                 ty = both[usize::from(keeps.right)].ty;
