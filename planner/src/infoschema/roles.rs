@@ -31,6 +31,8 @@ pub(super) fn default_privileges(about: &About<'_>) -> Vec<(u32, u32, DefaultPri
 pub(super) fn pg_default_acl(about: &About<'_>, out: &mut Relation) {
     let access = about.catalog.access();
     for (oid, schema, entry) in default_privileges(about) {
+        let mut grants = Vec::from_iter(&entry.grants);
+        grants.sort_by_key(|grant| grant.to.map(role_oid));
         out.add(row! {
             oid: oid,
             defaclrole: role_oid(entry.maker),
@@ -42,7 +44,7 @@ pub(super) fn pg_default_acl(about: &About<'_>, out: &mut Relation) {
                 Sort::Type | Sort::Collation => 'T',
                 Sort::Schema | Sort::Database => 'n',
             },
-            defaclacl: Vec::from_iter(entry.grants.iter().map(|grant| grant_shown(access, grant))),
+            defaclacl: Vec::from_iter(grants.iter().map(|grant| grant_shown(access, grant))),
         });
     }
 }
