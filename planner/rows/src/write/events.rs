@@ -217,6 +217,19 @@ impl Events {
         })
     }
 
+    /// Appends the events of more rows.
+    ///
+    /// # Errors
+    /// `53100` or `58030` if the disk fails.
+    pub fn append(&mut self, mut more: Self) -> SqlResult<()> {
+        while let Some(event) = more.list.pop()? {
+            self.push(event)?;
+        }
+        self.changed.extend(more.changed);
+        self.skipped_rows += more.skipped_rows;
+        Ok(())
+    }
+
     /// Keeps an old and a new row for the transition tables of their table.
     pub(super) fn capture(&mut self, changed: Changed, rows: [Option<Row>; 2]) -> SqlResult<()> {
         let known = self.changed.iter().rposition(|(other, _)| *other == changed);
