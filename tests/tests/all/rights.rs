@@ -1,5 +1,6 @@
 //! Rights across sessions, databases, copies and time.
 
+use futures::TryStreamExt as _;
 use quorate_tests::bank;
 use quorate_tests::shared::Database;
 use tokio_postgres::Client;
@@ -389,4 +390,17 @@ async fn a_database_is_a_boundary_for_types_collations_and_names() {
     text(&here, "RESET ROLE").await;
     text(&here, "DROP DATABASE far WITH (FORCE)").await;
     text(&here, "DROP ROLE far_owner").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_in_an_open_block_reads_a_replaced_view() {
+    let database = Database::create().await;
+    let (admin, user) = (session(&database).await, session(&database).await);
+    text(&admin, "CREATE VIEW shown AS SELECT 1 AS n").await;
+    text(&user, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+    text(&admin, "CREATE OR REPLACE VIEW shown AS SELECT 2 AS n").await;
+    let copy = user.copy_out("COPY (SELECT n FROM shown) TO STDOUT").await.expect("it begins");
+    let lines: Vec<_> = copy.try_collect().await.expect("it ends");
+    assert_eq!(String::from_utf8_lossy(&lines.concat()), "2\n");
+    text(&user, "COMMIT").await;
 }

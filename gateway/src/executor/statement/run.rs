@@ -210,6 +210,9 @@ impl Executor {
     ) -> Result<Arc<Prepared>, SqlError> {
         loop {
             let plan = self.planner().plan(statement, &[]).await?;
+            if self.txn.use_newest_code(&plan) {
+                continue;
+            }
             if self.txn.enter(&plan.demands.relations, (&self.settings, &statement.text)).await? {
                 return Ok(plan);
             }
@@ -227,6 +230,9 @@ impl Executor {
         loop {
             let mut planner = StatementPlanner { options: &mut options, ..self.planner() };
             let plan = planner.plan(query, &[]).await?;
+            if self.txn.use_newest_code(&plan) {
+                continue;
+            }
             if self.txn.enter(&plan.demands.relations, (&self.settings, &query.text)).await? {
                 return Ok(plan);
             }
