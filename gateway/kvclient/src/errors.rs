@@ -351,8 +351,16 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
         Some(Kind::Invalid(pb::Invalid { is_too_large: true })) => {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
         }
-        Some(Kind::Invalid(_)) | None => SqlError::internal(text),
+        Some(Kind::Invalid(_)) => of_program(&text).unwrap_or_else(|| SqlError::internal(text)),
+        None => SqlError::internal(text),
     }
+}
+
+/// The error of a scan program, which a range sends as its code and its message.
+fn of_program(text: &str) -> Option<SqlError> {
+    let (code, message) = text.split_once(": ")?;
+    let state = SqlState::parse(code).filter(|_| !code.starts_with("XX"))?;
+    Some(SqlError::new(state, message.to_owned()))
 }
 
 /// `72000` for a timestamp whose versions have been garbage-collected.
@@ -392,4 +400,18 @@ pub(crate) fn disk_full(full: &pb::DiskFull) -> SqlError {
             "Add space, or drop or truncate tables; reads go on. A change also \
              needs room for the rows that it replaces or deletes.",
         )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SqlError, SqlState, of_program};
+
+    #[test]
+    fn an_error_of_a_scan_program_keeps_its_code() {
+        let sent = SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory: a filter").to_string();
+        let error = of_program(&sent).expect("it has a code");
+        assert_eq!(error.sqlstate, SqlState::OUT_OF_MEMORY);
+        assert_eq!(error.to_string(), sent);
+        assert!(of_program("range: it names no transaction").is_none());
+    }
 }
