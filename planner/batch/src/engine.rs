@@ -45,6 +45,9 @@ impl Engine for DataFusion {
         columns: &[(usize, Col)],
         frame: &Frame,
     ) -> SqlResult<Option<Box<dyn Pushed>>> {
+        if !program::can_read(&scan.table) {
+            return Ok(None);
+        }
         let conditions = lower::conditions(scan, frame)?;
         let (reader, rest) = program::Reader::new(&scan.table, &conditions, columns)?;
         Ok(Some(Box::new(program::Rows { reader, is_exact: rest.is_empty() })))

@@ -8,7 +8,7 @@ use quorate_catalog::kv::{KvTxn, ScanRequest, Unread};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::{Datum, owned};
 
-use crate::program::Reader;
+use crate::program::{DEFAULTS_BYTES_MAX, Reader, can_read};
 use crate::values;
 
 /// Draws rows of a table, page by page.
@@ -25,8 +25,15 @@ impl Sampler {
     /// Starts before the first row.
     pub fn new(table: &Arc<TableDef>) -> SqlResult<Self> {
         let columns: Vec<(usize, Col)> = (0..table.columns.len()).zip((0..).map(Col)).collect();
-        let all =
+        let mut all =
             Table { alias: None, def: Arc::clone(table), columns, key: None, parts: Vec::new() };
+        if !can_read(&all) {
+            // Long defaults are sampled as NULL.
+            let share = DEFAULTS_BYTES_MAX / table.columns.len();
+            for column in &mut Arc::make_mut(&mut all.def).columns {
+                column.nullable |= column.missing.take_if(|value| value.len() > share).is_some();
+            }
+        }
         Ok(Self {
             reader: Reader::new(&all, &[], &all.columns)?.0,
             left: Unread::new(table.row_spans()),

@@ -203,6 +203,9 @@ impl Lowerer<'_, '_> {
         calls: &[(Col, AggregateCall)],
     ) -> SqlResult<Option<Step>> {
         let Node::Scan(scan) = &input.node else { return Ok(None) };
+        if !crate::program::can_read(&scan.table) {
+            return Ok(None);
+        }
         let mut columns = scan.table.columns.clone();
         columns.retain(|(_, col)| input.live.contains(col));
         let place = |expr: &Expr| {

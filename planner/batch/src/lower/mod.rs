@@ -26,7 +26,7 @@ use crate::constants::{is_detached, with_constants};
 use crate::counters::Counter;
 use crate::feed::Feed;
 use crate::formula::Yield;
-use crate::program::Reader;
+use crate::program::{Reader, can_read};
 use crate::scan::TableScan;
 use crate::steps::{Columns, Order, Step, Work};
 use crate::values::is_ordinary;
@@ -34,7 +34,9 @@ use crate::values::is_ordinary;
 /// Whether DataFusion can run the top operator of a plan.
 pub fn runs(plan: &Plan) -> bool {
     let is_runnable = match &plan.node {
-        Node::Scan(scan) => scan.reads_rows() && !scan.reverse && scan.table.key.is_none(),
+        Node::Scan(scan) => {
+            scan.reads_rows() && !scan.reverse && scan.table.key.is_none() && can_read(&scan.table)
+        }
         Node::Op(Op::Filter(_) | Op::Compute(_) | Op::Sort(_)) => !plan.is_nearest(),
         Node::Op(Op::SetOperation(SetOperator::Append, ..)) => plan.inputs.len() > 1,
         // DataFusion keeps the order of rows in neither a join nor a grouping that spills.

@@ -43,6 +43,7 @@ pub(crate) use key_filter::{KeyFilter, SharedFilter};
 use narrowing::Narrowing;
 use nearest::NearestFilter;
 pub(crate) use nearest::NearestRows;
+use quorate_bind::tree::Table;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};
 use quorate_proto::programs::{ColumnReader, ScanEngine, ScanRun};
@@ -67,6 +68,15 @@ const VERSION: u8 = 1;
 
 /// Bytes a program may have.
 const PROGRAM_BYTES_MAX: usize = 1 << 20;
+
+/// Bytes of defaults that a program may carry for the rows that are older than their columns.
+pub(crate) const DEFAULTS_BYTES_MAX: usize = PROGRAM_BYTES_MAX / 16;
+
+/// Whether a program can read these columns. If not, the row executor reads them without one.
+pub(crate) fn can_read(Table { def, columns, .. }: &Table) -> bool {
+    let defaults = columns.iter().filter_map(|(at, _)| def.columns.get(*at)?.missing.as_ref());
+    defaults.map(Vec::len).sum::<usize>() <= DEFAULTS_BYTES_MAX
+}
 
 /// What a program's bytes hold, after the version.
 #[derive(Debug, Clone, Serialize, Deserialize)]
