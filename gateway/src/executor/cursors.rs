@@ -106,7 +106,7 @@ impl Cursors {
     ) -> Result<(String, Option<RowSource>), SqlError> {
         let name = &fetch.cursor;
         let cursor = self.0.get_mut().get_mut(name).ok_or_else(|| no_cursor(name))?;
-        cursor.rows.check_style(&cursor.style_at_commit.unwrap_or(style))?;
+        cursor.rows.continue_in(&cursor.style_at_commit.unwrap_or(style))?;
         let mut rows = (!fetch.moves).then(RowBuffer::default);
         if std::mem::replace(&mut cursor.has_failed, true) {
             let message = format!("portal \"{name}\" cannot be run");
@@ -200,6 +200,8 @@ impl Cursors {
         for cursor in self.0.get_mut().values_mut().filter(|cursor| cursor.holds && !cursor.is_held)
         {
             cursor.style_at_commit = Some(style);
+            // The next `FETCH` reports a refusal.
+            let _ = cursor.rows.continue_in(&style);
             cursor.rows.is_exhausted().await?;
         }
         Ok(())

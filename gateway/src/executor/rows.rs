@@ -41,9 +41,16 @@ impl RowSource {
         self.rest.as_ref().unwrap_or(&self.rows).parameter_bytes()
     }
 
-    /// Checks that the remaining rows are those that a session with this style would get.
-    pub(super) fn check_style(&self, style: &FormatSettings) -> Result<(), SqlError> {
-        self.rest.as_ref().unwrap_or(&self.rows).check_style(style)
+    /// Makes sure that the remaining rows are those that a session with this style would get.
+    pub(crate) fn continue_in(&mut self, style: &FormatSettings) -> Result<(), SqlError> {
+        let rows = self.rest.as_mut().unwrap_or(&mut self.rows);
+        rows.follow_style(style);
+        rows.check_style(style)
+    }
+
+    /// Whether the remaining rows call routines.
+    pub(crate) fn calls_routines(&self) -> bool {
+        self.rows.calls().has_routines
     }
 
     /// Computes rows in advance, up to a memory limit; the rest is computed on demand.

@@ -95,6 +95,9 @@ impl Session {
             self.executor.recorder.resume_statement();
             // Each portion gets the full statement timeout.
             self.restart_deadline();
+            if let Some(rows) = &mut portal.rows {
+                rows.continue_in(&self.executor.settings.style())?;
+            }
         }
         let from = out.mark();
         let (sent, finished) = match &mut portal.rows {

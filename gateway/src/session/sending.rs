@@ -87,6 +87,11 @@ impl Session {
                 return Ok(Stop::Full);
             }
         }
+        // A routine must see the settings of its own portion. Drivers ask for one row to get a
+        // whole result, which can be retried only if it ends here.
+        if limit > 1 && rows.calls_routines() {
+            return Ok(Stop::Limit);
+        }
         Ok(if rows.is_exhausted().await? { Stop::End } else { Stop::Limit })
     }
 

@@ -10,6 +10,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::memory::Charge;
 
+use crate::loops::Portions;
 use crate::plans::{Lent, Plans};
 use crate::values::{Content, Typed, Value};
 use crate::{Compiled, Host, Request, Response};
@@ -53,7 +54,7 @@ pub(crate) struct Loop {
 /// The values that a loop has yet to go over.
 pub(crate) enum Rest {
     Range { next: i64, last: i64, step: i64 },
-    Rows(Outcome),
+    Rows(Box<Portions>),
     Elements { elements: std::vec::IntoIter<Datum<'static>>, ty: PgType, _charge: Charge },
 }
 

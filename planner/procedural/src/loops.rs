@@ -1,13 +1,58 @@
 //! Loops over numbers, rows and arrays.
 
+use quorate_rows::{RowBuffer, Rows};
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::memory::Ledger;
-use quorate_types::{PgType, RowType};
+use quorate_types::{FormatSettings, PgType, RowType};
 
-use crate::activation::{Activation, Loop, Rest};
-use crate::program::{Iteration, QueryId, Target};
+use crate::activation::{Activation, Loop, Outcome, Rest};
+use crate::program::{Iteration, QueryId, Source, Target};
+use crate::values::Typed;
+
+/// The rows that PostgreSQL computes before the first turn of a loop, and then at a time.
+const FIRST_PORTION: usize = 10;
+const LATER_PORTION: usize = 50;
+
+/// The rows of a loop. If they may depend on settings, they are computed in PostgreSQL's portions.
+pub(crate) struct Portions {
+    rest: Outcome,
+    ahead: Outcome,
+    /// The number of rows in the next portion.
+    size: usize,
+}
+
+impl Portions {
+    fn of(rest: Outcome, reads_ahead: bool) -> Rest {
+        let calls = rest.rows.as_ref().map(Rows::calls).unwrap_or_default();
+        let may_depend = calls.has_routines || !calls.reads.is_empty();
+        let size = if reads_ahead && may_depend { FIRST_PORTION } else { 1 };
+        let ahead = Outcome { columns: rest.columns.clone(), ..Outcome::default() };
+        Rest::Rows(Box::new(Self { rest, ahead, size }))
+    }
+
+    /// The next row for a loop that now has this style.
+    async fn next(&mut self, style: FormatSettings) -> SqlResult<Option<Vec<Typed>>> {
+        if let Some(values) = self.ahead.next().await? {
+            return Ok(Some(values));
+        }
+        let Some(rows) = &mut self.rest.rows else { return Ok(None) };
+        let checked = rows.check_style(&style);
+        let values = if self.size == 1 {
+            self.rest.next().await?
+        } else {
+            let mut portion = RowBuffer::default();
+            while portion.len() < self.size && rows.next().await? {
+                portion.keep(rows.values())?;
+            }
+            self.size = LATER_PORTION;
+            self.ahead.rows = Some(portion.into());
+            self.ahead.next().await?
+        };
+        values.map(|values| checked.map(|()| values)).transpose()
+    }
+}
 
 /// A loop over values, which are charged to the node's memory until it ends.
 fn over_values(elements: Vec<Datum<'static>>, ty: PgType) -> SqlResult<Rest> {
@@ -47,7 +92,13 @@ impl Activation {
                 }
                 Rest::Range { next, last, step: if *is_reverse { -step } else { step } }
             }
-            Iteration::Rows(source) => Rest::Rows(self.rows_for_later(source).await?),
+            Iteration::Rows(source) => {
+                let rows = self.rows_for_later(source).await?;
+                Portions::of(rows, self.nesting.is_atomic)
+            }
+            Iteration::Cursor(query) => {
+                Portions::of(self.rows_for_later(&Source::Static(*query)).await?, false)
+            }
             Iteration::Array(array, slice) => self.elements(*array, *slice).await?,
         };
         self.loops[slot] = Some(Loop { rest, has_run: false });
@@ -91,8 +142,9 @@ impl Activation {
     pub async fn next_of_loop(&mut self, slot: usize, targets: &[Target]) -> SqlResult<bool> {
         let Some(Loop { rest, has_run }) = &mut self.loops[slot] else { return Ok(false) };
         match rest {
-            Rest::Rows(outcome) => {
-                let (columns, values) = (outcome.columns(), outcome.next().await?);
+            Rest::Rows(portions) => {
+                let columns = portions.rest.columns();
+                let values = portions.next(self.host.style()).await?;
                 let (is_found, had_run) = (values.is_some(), *has_run);
                 *has_run |= is_found;
                 // After a loop without rows, its variables are NULL.

@@ -208,6 +208,8 @@ pub(crate) enum Iteration {
         is_reverse: bool,
     },
     Rows(Source),
+    /// The rows of a bound cursor's query.
+    Cursor(QueryId),
     /// The elements of an array, or its slices with so many dimensions.
     Array(QueryId, usize),
 }

@@ -181,6 +181,9 @@ pub trait Session: Debug + Send + Sync {
     /// The same after the changes that the running statement and its routines have made.
     fn newest_style(&self) -> FormatSettings;
 
+    /// The same session in a style that a later statement has set.
+    fn in_style(&self, style: FormatSettings) -> Arc<dyn Session>;
+
     /// The session's timeout and cancel requests.
     fn interrupt(&self) -> Option<&Arc<dyn Interrupt>>;
 

@@ -191,6 +191,17 @@ impl SessionValues {
         }
     }
 
+    /// The session in a style that replaces the statement's own changes so far.
+    pub(super) fn restyled(&self, style: FormatSettings) -> Self {
+        let mut session = Self { style, ..self.clone() };
+        if let Some(routines) = &mut session.routines {
+            let configured = self.settings.as_ref().and_then(|settings| settings.configured(0));
+            routines.configured = configured.map_or(0, |configured| configured.count);
+            routines.generation = routines.link.as_ref().map_or(0, |link| link.generation());
+        }
+        session
+    }
+
     fn take_role(&mut self, role: ObjectId, user: String) {
         (self.context.role, self.context.user) = (role, user);
         self.admission = self.admission.as_ref().map(|admission| admission.as_role(role));

@@ -478,6 +478,10 @@ impl Session for SessionValues {
         self.changed_style().unwrap_or(self.style)
     }
 
+    fn in_style(&self, style: FormatSettings) -> Arc<dyn Session> {
+        Arc::new(self.restyled(style))
+    }
+
     fn interrupt(&self) -> Option<&Arc<dyn Interrupt>> {
         self.interrupt.as_ref()
     }

@@ -159,3 +159,31 @@ async fn a_query_that_emits_messages_emits_each_once() {
         WHERE data LIKE 'message:%'";
     assert_eq!(text(&client, messages).await, "900");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_portal_follows_or_refuses_a_change_of_the_time_zone() {
+    let database = quorate_tests::shared::Database::create().await;
+    let mut client = bank::connect(&database.url(0)).await.expect("it answers");
+    let made = "SET TIME ZONE 'UTC';
+                CREATE FUNCTION local_hour(n int) RETURNS int STABLE LANGUAGE plpgsql
+                AS 'BEGIN RETURN extract(hour FROM to_timestamp(n)); END'";
+    text(&client, made).await;
+    for (value, expected) in [
+        ("g", Ok(3)),
+        ("local_hour(g)", Ok(9)),
+        ("extract(hour FROM to_timestamp(g))::int", Err(Some("0A000"))),
+    ] {
+        let block = client.transaction().await.expect("it begins");
+        let query = format!("SELECT {value} FROM generate_series(1, 5) g");
+        let portal = block.bind(query.as_str(), &[]).await.expect("it is bound");
+        block.query_portal(&portal, 2).await.expect("the first rows come");
+        block.batch_execute("SET LOCAL TIME ZONE 'Asia/Tokyo'").await.expect("it is set");
+        let next = block.query_portal(&portal, 2).await;
+        let found = match &next {
+            Ok(rows) => Ok(rows[0].get::<_, i32>(0)),
+            Err(error) => Err(error.code().map(tokio_postgres::error::SqlState::code)),
+        };
+        assert_eq!(found, expected, "{value}");
+        block.rollback().await.expect("it ends");
+    }
+}

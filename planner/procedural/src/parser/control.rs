@@ -4,7 +4,7 @@ use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::reader::{Enclosing, Parser};
-use crate::program::{Iteration, Op, Source, Target, TypeSource};
+use crate::program::{Iteration, Op, Target, TypeSource};
 
 impl Parser<'_> {
     pub fn if_statement(&mut self) -> SqlResult<()> {
@@ -103,7 +103,7 @@ impl Parser<'_> {
         let over = match cursor {
             Some(query) => {
                 self.what = "FOR over cursor";
-                Iteration::Rows(Source::Static(query))
+                Iteration::Cursor(query)
             }
             None if is_range => {
                 self.what = "FOR with integer loop variable";

@@ -17,7 +17,7 @@ use std::task::{Context, Poll};
 pub use by_key::KeyResult;
 pub use encoder::{Encoded, Encoder};
 use parking_lot::Mutex;
-use quorate_bind::tree::{BoundTrigger, Command, CteId};
+use quorate_bind::tree::{BoundTrigger, Calls, Command, CteId};
 use quorate_catalog::triggers::Timing;
 use quorate_functions::session::SessionValue;
 use quorate_types::error::{SqlError, SqlResult};
@@ -421,6 +421,28 @@ impl Rows {
         let Some(setting) = calls.reads.changed(&known, style) else { return Ok(()) };
         Err(SqlError::unsupported("changing a setting on which an open cursor depends")
             .with_detail(format!("The cursor was opened with {}.", setting.shown(&known))))
+    }
+
+    /// What the calls may do in the rows that are not computed yet.
+    pub fn calls(&self) -> Calls {
+        match &self.0 {
+            Source::Running(loan, _) => loan.owner.planned.calls,
+            Source::Buffered(..) => Calls::default(),
+        }
+    }
+
+    /// Gives this style to the routines that the remaining rows call, unless [`Self::check_style`]
+    /// refuses it.
+    pub fn follow_style(&mut self, style: &FormatSettings) {
+        if self.calls().has_routines
+            && self.check_style(style).is_ok()
+            && let Source::Running(Loan { instance: Some(instance), .. }, session) = &mut self.0
+            && session.newest_style() != *style
+            && let Some(run) = &mut instance.frame.run
+        {
+            *session = session.in_style(*style);
+            run.session = Arc::clone(session);
+        }
     }
 
     /// Moves to the next row.
