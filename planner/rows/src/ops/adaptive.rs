@@ -4,7 +4,10 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_types::error::{SqlResult, SqlState};
+use quorate_bind::settings::ReadSettings;
+use quorate_bind::tree::Op;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{FormatSettings, style};
 
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted};
 use crate::Frame;
@@ -20,6 +23,8 @@ struct Adaptive {
     planned: Arc<Planned>,
     rows: Boxed,
     batches: Option<Boxed>,
+    /// The style that the engine keeps, if the statement may change its own.
+    style: Option<FormatSettings>,
     /// The frame's count of rows read when the subtree started.
     start: Option<u64>,
     /// Whether it is too late to switch: a row has been returned, or the engine has been asked.
@@ -35,7 +40,37 @@ fn forget_counts(plan: &Plan) {
     plan.inputs.iter().for_each(forget_counts);
 }
 
+/// Adds the settings that a plan reads after its first row.
+#[recursive::recursive]
+fn add_late_reads(plan: &Plan, reads: &mut ReadSettings) {
+    let is_early = matches!(
+        plan.node,
+        Node::Op(Op::Aggregate { .. } | Op::Sort(_) | Op::Distinct(_)) | Node::Hashed { .. }
+    );
+    if !is_early {
+        plan.node.exprs().into_iter().for_each(|expr| reads.add_expr(expr));
+        plan.inputs.iter().for_each(|input| add_late_reads(input, reads));
+    }
+}
+
 impl Adaptive {
+    /// Refuses a row of the engine if a routine has changed a setting on which it depends.
+    fn check_style(&mut self) -> SqlResult<()> {
+        let Some(known) = self.style.filter(|known| *known != style::current()) else {
+            return Ok(());
+        };
+        let mut reads = ReadSettings::default();
+        add_late_reads(&self.plan, &mut reads);
+        if let Some(setting) = reads.changed(&known, &style::current()) {
+            return Err(SqlError::unsupported(
+                "changing a setting on which a running join depends",
+            )
+            .with_detail(format!("The join began with {}.", setting.shown(&known))));
+        }
+        self.style = Some(style::current());
+        Ok(())
+    }
+
     /// The estimated rows that the engine would scan itself. Also notes if it would get others from
     /// look-ups.
     #[recursive::recursive]
@@ -70,6 +105,7 @@ impl Adaptive {
         }
         let mut builder = Builder::new(frame, &self.planned, self.counts);
         self.batches = engine.start(&self.plan, &mut builder, self.wanted)?;
+        self.style = self.planned.calls.may_configure().then(style::current);
         self.is_settled = true;
         if self.batches.is_some() {
             self.rows.reset(Reset::Release);
@@ -86,7 +122,11 @@ impl Operator for Adaptive {
             self.switch(frame)?;
         }
         if let Some(batches) = &mut self.batches {
-            return batches.next(frame, cx);
+            let next = batches.next(frame, cx);
+            if matches!(next, Poll::Ready(Ok(true))) {
+                self.check_style()?;
+            }
+            return next;
         }
         let start = *self.start.get_or_insert(frame.rows_read);
         let next = self.rows.next(frame, cx);
@@ -128,6 +168,7 @@ impl Builder<'_> {
             planned,
             rows,
             batches: None,
+            style: None,
             start: None,
             is_settled: false,
             wanted: None,
