@@ -145,7 +145,8 @@ impl Gateway {
         let cluster = Cluster::new(&kv);
         let builds = Builds::new(&kv, &cluster);
         let jobs = Jobs::new(&kv, &cluster);
-        let sequences = Sequences::new(&kv, &cluster, &catalog);
+        let store = catalog.clone();
+        let sequences = Sequences::new(&kv, &cluster, move || store.current());
         let schema =
             SchemaChanger::new(&kv, &catalog, &planner, &cluster, &builds, &jobs, &sequences);
         let schedules = Schedules::new(&kv, &cluster);

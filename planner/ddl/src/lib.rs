@@ -53,6 +53,7 @@ pub mod views;
 
 pub use bound::BoundDdl;
 pub use conversion::earlier_changes;
+pub use conversion::regrouped::in_text as regrouped_word;
 pub use conversion::subscripts::has_bare_subscripts;
 pub use rights::Origin;
 pub use statement::{DdlOp, Parsed};

@@ -67,7 +67,8 @@ impl Replica {
         if has_prepared {
             // The safe point has risen, so no reader misses their rows (rule S10).
             while let Some((id, keys)) = self.first_prepared_in(term, &span)? {
-                let (txn_id, verdict) = (id.to_bytes(), Some(Verdict::Aborted.to_pb()));
+                let txn_id = id.to_bytes();
+                let verdict = Some(Verdict::Aborted.to_pb());
                 let discard =
                     pb::ResolveCommand { txn_id, keys: keys.clone(), verdict, ingests: false };
                 let command = Command::Resolve(discard);

@@ -243,8 +243,7 @@ impl Restores {
             import.write_tokens(&file).await?;
         }
         let restores = self.clone();
-        // This step finishes even if the client disconnects: other gateways must learn of the
-        // commit.
+        // This step finishes without the client too: other gateways must learn of the commit.
         let revealed = runtime::spawn(async move {
             let _restoring = restoring;
             restores.reveal(marker, definitions, others).await

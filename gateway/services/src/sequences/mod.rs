@@ -45,7 +45,6 @@ use quorate_txn::injected_bugs::Bug;
 use self::ahead::Ahead;
 use crate::cluster::Cluster;
 use crate::config::SEQUENCE_INVALIDATE_TIMEOUT;
-use crate::schema::catalog::CatalogStore;
 
 /// Either right allows `nextval`.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
@@ -67,7 +66,8 @@ struct Block {
 pub struct Sequences {
     kv: Arc<KvClient>,
     cluster: Arc<Cluster>,
-    catalog: Arc<CatalogStore>,
+    /// Gives the newest committed catalog.
+    committed: Box<dyn Fn() -> Arc<CatalogSnapshot> + Send + Sync>,
     blocks: Mutex<HashMap<ObjectId, Block>>,
     /// Serializes the reservation of blocks.
     taking: tokio::sync::Mutex<()>,
@@ -75,11 +75,15 @@ pub struct Sequences {
 
 impl Sequences {
     /// Creates the service of one gateway, without reserved values.
-    pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>, store: &Arc<CatalogStore>) -> Arc<Self> {
+    pub fn new(
+        kv: &Arc<KvClient>,
+        cluster: &Arc<Cluster>,
+        committed: impl Fn() -> Arc<CatalogSnapshot> + Send + Sync + 'static,
+    ) -> Arc<Self> {
         Arc::new(Self {
             kv: kv.clone(),
             cluster: cluster.clone(),
-            catalog: store.clone(),
+            committed: Box::new(committed),
             blocks: Mutex::default(),
             taking: tokio::sync::Mutex::default(),
         })
@@ -100,7 +104,7 @@ impl Sequences {
     }
 
     fn committed_definition(&self, id: ObjectId) -> Option<Arc<SequenceDef>> {
-        self.catalog.current().shared_sequence(id).cloned()
+        (self.committed)().shared_sequence(id).cloned()
     }
 
     /// The next reserved value, if the block has one left and its definition was not rewritten.

@@ -2,7 +2,7 @@
 
 pub(crate) mod meanings;
 mod old_bodies;
-mod regrouped;
+pub(crate) mod regrouped;
 pub(crate) mod subscripts;
 
 use std::ops::ControlFlow;

@@ -58,7 +58,7 @@ fn has_comma(tokens: &[TokenWithSpan]) -> bool {
 }
 
 /// An operator or a word by which a text may have had another meaning.
-pub(super) fn in_text(sql: &str) -> Option<String> {
+pub fn in_text(sql: &str) -> Option<String> {
     let tokens = tokenize(sql).ok()?;
     let has_power = tokens.iter().any(|token| token.token == Token::Caret);
     let is_concerned = |at: &usize| {
@@ -98,20 +98,4 @@ pub(super) fn in_routines(catalog: &CatalogSnapshot, sql: &str) -> Option<String
         called.extend(others.extract_if(.., |def| may_contain(&caller.body, def.name.local())));
     }
     None
-}
-
-#[cfg(test)]
-mod tests {
-    use super::in_text;
-
-    #[test]
-    fn texts_with_another_meaning_are_found() {
-        let others = ["@ a - b", "a ~ 'b' || c", "2 ^ -a ^ 2", "trim(leading a, 'c')", "bit '101'"];
-        for sql in others {
-            assert!(in_text(sql).is_some(), "{sql}");
-        }
-        for sql in ["a - -1", "a ~ 'b' AND c", "(@ a) - b", "f(trim(leading 'c' FROM a), 1)"] {
-            assert_eq!(in_text(sql), None, "{sql}");
-        }
-    }
 }

@@ -5,6 +5,7 @@ mod ddl;
 mod features;
 mod hba;
 mod options;
+mod regrouped;
 mod roles;
 mod row;
 mod search_path;
