@@ -34,6 +34,14 @@ pub struct SequenceDef {
     pub cache: i64,
     /// The column that owns the sequence.
     pub owner: Option<(ObjectId, ColumnId)>,
+    /// Counts the changes that end the gateways' blocks. Releases before format 44 ignore it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub generation: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// What follows the prefix of a sequence's id in the key of its value.

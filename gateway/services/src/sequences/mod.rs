@@ -3,7 +3,7 @@
 //! With `CACHE 1`, the leader of that row's range hands out all values, so they ascend across
 //! gateways (rule Q1). With a larger cache, or below format 24, each gateway reserves blocks. The
 //! rest of a block is lost when the node stops. When a sequence is set, every reachable gateway
-//! discards its block. A restart also rewrites the definition, so no gateway misses it.
+//! discards its block. A restart also begins a new generation, so no gateway misses it.
 //!
 //! A value is returned at most once, unless the sequence is set back. A transaction that restarts a
 //! sequence keeps the position in its own writes; others see the restart, and the values taken
@@ -53,8 +53,8 @@ const LOST_VALUES: i128 = 100_000;
 
 #[derive(Debug)]
 struct Block {
-    /// The committed definition under which it was reserved, once there is one.
-    origin: Option<Arc<SequenceDef>>,
+    /// The generation of the sequence before the block was reserved.
+    generation: u64,
     next: i64,
     left: i64,
     increment: i64,
@@ -103,20 +103,16 @@ impl Sequences {
             && self.has_counter(def))
     }
 
-    fn committed_definition(&self, id: ObjectId) -> Option<Arc<SequenceDef>> {
-        (self.committed)().shared_sequence(id).cloned()
+    fn generation(&self, id: ObjectId) -> u64 {
+        (self.committed)().sequence_by_id(id).map_or(0, |def| def.generation)
     }
 
-    /// The next reserved value, if the block has one left and its definition was not rewritten.
+    /// The next reserved value, if the block has one left and is of the present generation.
     fn next(&self, id: ObjectId) -> Option<i64> {
-        let committed = self.committed_definition(id);
+        let generation = self.generation(id);
         let mut blocks = self.blocks.lock();
-        let block = blocks.get_mut(&id).filter(|block| block.left > 0)?;
-        if let Some(def) = committed
-            && !Arc::ptr_eq(block.origin.get_or_insert_with(|| def.clone()), &def)
-        {
-            return None;
-        }
+        let block =
+            blocks.get_mut(&id).filter(|block| block.left > 0 && block.generation == generation)?;
         let value = block.next;
         block.left -= 1;
         block.next = value.wrapping_add(block.increment);
@@ -154,11 +150,11 @@ impl Sequences {
         }
         let now = self.kv.clock().monotonic();
         let size = self.wanted(def, now);
-        let origin = self.committed_definition(def.id);
+        let generation = self.generation(def.id);
         let run = self.move_sequence(def, |state| def.take(state, size)).await?;
         let increment = def.increment;
         let next = run.first.wrapping_add(increment);
-        let block = Block { origin, next, left: run.count - 1, increment, size, taken_at: now };
+        let block = Block { generation, next, left: run.count - 1, increment, size, taken_at: now };
         self.blocks.lock().insert(def.id, block);
         Ok(run.first)
     }

@@ -56,7 +56,7 @@ impl Needs<'_> {
         #[rustfmt::skip]
         let SequenceDef {
             id: _, name: _, ty, start: _, increment: _, min: _, max: _, cycle: _, cache: _,
-            owner: _,
+            owner: _, generation: _,
         } = sequence;
         self.add(Feature::Sequences);
         self.ty(*ty);

@@ -438,11 +438,6 @@ impl CatalogSnapshot {
         by_id(&self.sequences, id).map(AsRef::as_ref)
     }
 
-    /// The same as a pointer, which each write of the definition replaces.
-    pub fn shared_sequence(&self, id: ObjectId) -> Option<&Arc<SequenceDef>> {
-        by_id(&self.sequences, id)
-    }
-
     /// A type that a user made, by id.
     pub fn type_by_id(&self, id: ObjectId) -> Option<&Arc<TypeDef>> {
         by_id(&self.types, id)

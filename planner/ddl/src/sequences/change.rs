@@ -122,7 +122,19 @@ impl SequenceOptions {
         let cycle = false;
         let cache = 1;
         let owner = None;
-        let new = SequenceDef { id, name, ty, start, increment, min, max, cycle, cache, owner };
+        let new = SequenceDef {
+            id,
+            name,
+            ty,
+            start,
+            increment,
+            min,
+            max,
+            cycle,
+            cache,
+            owner,
+            generation: 0,
+        };
         self.apply(new, true)
     }
 
@@ -187,6 +199,7 @@ pub(crate) fn alter(
     }
     if *options != SequenceOptions::default() {
         change.sequences.push(def.id);
+        def.generation += u64::from(before.cache > 1);
     }
     change.writes.push(codec::put_sequence(&def)?);
     Ok(())

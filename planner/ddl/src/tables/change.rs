@@ -367,7 +367,9 @@ fn restart_sequences(
         change.sequences.push(def.id);
         if def.cache > 1 {
             // This ends the blocks of the gateways that miss the request to discard them.
-            change.writes.push(codec::put_sequence(def)?);
+            let mut def = def.clone();
+            def.generation += 1;
+            change.writes.push(codec::put_sequence(&def)?);
         }
     }
     Ok(())
