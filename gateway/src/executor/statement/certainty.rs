@@ -63,7 +63,14 @@ impl Executor {
         if !reads_tables || !txn.may_become_certain() {
             return Ok(false);
         }
-        let is_exhausted = if has_conflict { None } else { Some(rows.is_exhausted().await) };
+        let is_exhausted = if has_conflict {
+            None
+        } else if portions && rows.calls_routines() {
+            // A routine must see the settings of its own portion, so no row is computed ahead.
+            Some(Ok(false))
+        } else {
+            Some(rows.is_exhausted().await)
+        };
         if self.has_changed_slots(&checkpoint) || !self.can_return_to(&checkpoint) {
             return is_exhausted.transpose().map(|_| false);
         }

@@ -6,8 +6,8 @@ use quorate_proto::Feature;
 
 use super::*;
 
-const CREATE: &str = "CREATE TABLE Ärzte (Имя int PRIMARY KEY); INSERT INTO Ärzte VALUES (7);
-    CREATE FUNCTION first_name() RETURNS int LANGUAGE plpgsql
+const CREATE: &str = "CREATE TABLE Ärzte (Имя int PRIMARY KEY); INSERT INTO Ärzte VALUES (7)";
+const ROUTINE: &str = "CREATE FUNCTION first_name() RETURNS int LANGUAGE plpgsql
     AS 'DECLARE Über int; BEGIN SELECT Имя INTO über FROM Ärzte; RETURN Über; END'";
 
 #[tokio::test]
@@ -21,6 +21,9 @@ async fn an_upgraded_database_goes_on_folding_all_letters() {
     gateway.catalog().refresh().await.unwrap();
     let mut client = session(&gateway);
     run(&mut client, CREATE).await.unwrap();
+    // A body follows the database's setting, which the next pass of the upgrade turns on.
+    gateway.schema.upgrade().await.unwrap();
+    run(&mut client, ROUTINE).await.unwrap();
     for format in [format - 1, format] {
         node.format.store(format, Ordering::Relaxed);
         gateway.schema.upgrade().await.unwrap();

@@ -316,9 +316,15 @@ impl Binder<'_> {
         }
         let mut early = Vec::new();
         let mut late = Vec::new();
+        let mut may_follow_change = false;
         for Output { name, expr } in &mut outputs {
-            let is_late =
-                !sets.is_empty() && has_set(expr) || expr.is_volatile() || expr.has_subquery();
+            // Without a sort, a value sees the settings that the values before it have changed.
+            may_follow_change |=
+                keys.is_empty() && self.calls.may_configure() && expr.is_volatile();
+            let is_late = !sets.is_empty() && has_set(expr)
+                || expr.is_volatile()
+                || expr.has_subquery()
+                || may_follow_change && expr.as_column().is_none();
             let is_key = keys.iter().any(|key| **key == *expr);
             if expr.ty != PgType::Unknown {
                 self.materialize(
