@@ -218,7 +218,7 @@ impl Referrer for SequenceDef {
         #[rustfmt::skip]
         let Self {
             owner, id: _, name: _, ty: _, start: _, increment: _, min: _, max: _, cycle: _,
-            cache: _,
+            cache: _, generation: _,
         } = self;
         owner.take_if(|(table, _)| !visit(Part::Parent, Target::Object(table)));
     }
