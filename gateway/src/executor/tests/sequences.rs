@@ -1,4 +1,4 @@
-//! Sequences on gateways that do not hear from each other.
+//! Sequences on a gateway that receives no request to discard its blocks.
 
 use std::sync::Arc;
 
