@@ -267,6 +267,28 @@ async fn the_catalog_is_kept_for_as_long_as_any_table() {
     assert!(windows.iter().any(|(_, window)| *window == hours(1)), "{windows:?}");
 }
 
+#[tokio::test]
+async fn a_partition_is_kept_for_the_window_of_its_nearest_ancestor() {
+    let cluster = cluster(1, &[1]);
+    for sql in [
+        "create table p (a int) partition by list (a) with (gc_window = '2 hours')",
+        "create table plain partition of p default",
+        "create table q (a int) partition by list (a) with (gc_window = '2 hours')",
+        "create table r partition of q default partition by list (a) with (gc_window = '1 hour')",
+        "create table short partition of r default",
+    ] {
+        cluster.gateway.schema.change(ddl(sql)).await.unwrap();
+    }
+    let catalog = cluster.gateway.catalog().refresh().await.unwrap();
+    let windows = cluster.gateway.catalog().gc_windows().unwrap();
+    for (name, hours) in [("plain", 2), ("short", 1)] {
+        let spans = catalog.table(&QualifiedName::public(name)).unwrap().spans();
+        let found = windows.iter().filter(|(span, _)| spans.contains(span));
+        let found = Vec::from_iter(found.map(|(_, window)| window.as_secs() / 3600));
+        assert_eq!(found, [hours], "{name}");
+    }
+}
+
 /// D6: a refresh reads and decodes only what has changed, deletes included.
 #[tokio::test]
 async fn only_the_changes_of_the_catalog_are_read() {

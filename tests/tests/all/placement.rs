@@ -127,10 +127,15 @@ async fn a_table_says_how_many_replicas_it_has_and_where() {
     let make = "CREATE TABLE eu (a int8 PRIMARY KEY); INSERT INTO eu VALUES (1);
                 CREATE TABLE us (a int8 PRIMARY KEY) WITH (constraints = 'region=us');
                 INSERT INTO us VALUES (1);
+                CREATE TABLE parted (a int8 PRIMARY KEY) PARTITION BY LIST (a);
+                CREATE TABLE slice PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1);
+                ALTER TABLE parted SET (constraints = 'region=us');
                 ALTER TABLE eu SET (replicas = 3, constraints = 'region=eu')";
     client.batch_execute(make).await.expect("they are made");
     wait_until_async("replicas are where the tables want them", PATIENCE, async || {
-        replicas_of(&client, "eu").await == ["1,2,3"] && replicas_of(&client, "us").await == ["4"]
+        replicas_of(&client, "eu").await == ["1,2,3"]
+            && replicas_of(&client, "us").await == ["4"]
+            && replicas_of(&client, "slice").await == ["4"]
     })
     .await;
     let wrong = client.batch_execute("ALTER TABLE eu SET (constraints = 'eu')").await;

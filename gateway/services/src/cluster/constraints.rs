@@ -32,9 +32,13 @@ fn attainable(report: &pb::ReportResponse, spans: &[PlacedSpan]) -> Vec<PlacedSp
 }
 
 /// A warning for each of a table's constraints that fewer nodes meet than it has replicas.
-fn shortages(report: &pb::ReportResponse, table: &TableDef) -> Vec<String> {
-    let replicas = table.replicas.map_or(report.replication_factor, u64::from);
-    let shortage = |constraints: &String| {
+fn shortages(
+    report: &pb::ReportResponse,
+    catalog: &CatalogSnapshot,
+    table: &TableDef,
+) -> Vec<String> {
+    let replicas = catalog.replicas_of(table).map_or(report.replication_factor, u64::from);
+    let shortage = |constraints: &str| {
         let within: Locality = constraints.parse().ok()?;
         let meeting = staying_within(report, &within);
         let nodes = match meeting {
@@ -50,8 +54,8 @@ fn shortages(report: &pb::ReportResponse, table: &TableDef) -> Vec<String> {
         let name = table.name.dotted();
         Some(format!("{nodes} the constraints \"{within}\" of table \"{name}\"; {outcome}"))
     };
-    let of_tenants = table.places.tenants.values().flat_map(|tenant| &tenant.constraints);
-    table.constraints.iter().chain(of_tenants).filter_map(shortage).collect()
+    let of_tenants = table.places.tenants.values().flat_map(|at| at.constraints.as_deref());
+    catalog.constraints_of(table).into_iter().chain(of_tenants).filter_map(shortage).collect()
 }
 
 /// A warning for each table that has got two replicas.
@@ -92,7 +96,7 @@ impl Cluster {
         is_committed: bool,
     ) -> Vec<String> {
         let is_changed = |table: &&Arc<TableDef>| {
-            (table.constraints.is_some() || !table.places.tenants.is_empty())
+            (after.constraints_of(table).is_some() || !table.places.tenants.is_empty())
                 && before.table_by_id(table.id).is_none_or(|old| {
                     (&old.constraints, old.replicas) != (&table.constraints, table.replicas)
                         || old.places != table.places
@@ -111,7 +115,7 @@ impl Cluster {
         let patience = if is_committed { BINDING_PATIENCE } else { Duration::ZERO };
         let deadline = self.kv.clock().monotonic() + patience;
         for table in changed {
-            let shortages = shortages(&report, table);
+            let shortages = shortages(&report, after, table);
             let spans = attainable(&report, &after.replica_spans(table));
             if self.first_outside(&report, &spans, deadline).await.is_some() {
                 let name = table.name.dotted();

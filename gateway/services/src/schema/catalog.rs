@@ -247,10 +247,7 @@ impl CatalogStore {
             return None;
         }
         let catalog = self.current();
-        let windows = catalog
-            .linked_tables(Link::Placed)
-            .filter_map(|table| Some((table, table.gc_window_s?)));
-        let spans = windows.flat_map(|(table, seconds)| {
+        let spans = catalog.tables_with_gc_windows().into_iter().flat_map(|(table, seconds)| {
             let sequences = catalog.linked(Link::OwnedBy(table.id));
             let sequences = sequences.map(|id| Span::of_prefix(table_prefix(id.0)));
             let spans = table.spans().into_iter().chain(sequences);

@@ -46,7 +46,7 @@ impl SqlSide for CatalogNames {
         let (storage, _) = quorate_txn::keys::table_and_index(key)?;
         let catalog = self.catalog.get()?.upgrade()?.current();
         let table = catalog.table_of_storage(ObjectId(storage))?;
-        let window = table.gc_window_s.map_or(self.gc_window, Duration::from_secs);
+        let window = catalog.gc_window_of(table).map_or(self.gc_window, Duration::from_secs);
         Some(History {
             table: table.name.clone(),
             window,

@@ -2,6 +2,7 @@
 
 pub mod keys;
 pub mod lookup;
+mod parameters;
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use serde::{Deserialize, Serialize};

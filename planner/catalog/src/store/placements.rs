@@ -15,10 +15,10 @@ use crate::tables::TableDef;
 use crate::tables::places::{LEADERS_SETTING, locality};
 
 /// The placement that a table asks for, over that of its database.
-fn placement_of(table: &TableDef, database: &Locality) -> Placement {
+fn placement_of(catalog: &CatalogSnapshot, table: &TableDef, database: &Locality) -> Placement {
     Placement {
-        copies: table.replicas.map(|count| count as usize),
-        within: table.constraints.as_deref().map(locality).unwrap_or_default(),
+        copies: catalog.replicas_of(table).map(|count| count as usize),
+        within: catalog.constraints_of(table).map(locality).unwrap_or_default(),
         is_binding: table.places.is_binding && table.constraints.is_some(),
         leaders: table.places.leaders.as_deref().map_or_else(|| database.clone(), locality),
     }
@@ -43,9 +43,9 @@ fn group_spans(table: &TableDef, group: Span, placement: &Placement) -> Vec<Plac
     spans
 }
 
-/// The placement of a table's keys outside of its group, whose placement is `shared`.
-fn placement_outside(table: &TableDef, shared: &Placement, database: &Locality) -> Placement {
-    let placement = if shared.is_binding { shared.clone() } else { placement_of(table, database) };
+/// The placement of a table's keys outside of its group, given the table's and the group's.
+fn placement_outside(asked: Placement, shared: &Placement) -> Placement {
+    let placement = if shared.is_binding { shared.clone() } else { asked };
     Placement { leaders: shared.leaders.clone(), ..placement }
 }
 
@@ -121,11 +121,12 @@ impl CatalogSnapshot {
             placed.filter(|other| other.is_placed() && is_fellow(other)).last()
         });
         let placer = placer.map_or(table, AsRef::as_ref);
-        if !placer.is_placed() {
+        let anywhere = Locality::default();
+        let shared = placement_of(self, placer, &anywhere);
+        if !placer.is_placed() && !places_replicas(&shared) {
             return Vec::new();
         }
-        let shared = placement_of(placer, &Locality::default());
-        let placement = placement_outside(table, &shared, &Locality::default());
+        let placement = placement_outside(placement_of(self, table, &anywhere), &shared);
         let Span { start, end } = Span::of_prefix(table.prefix());
         let mut spans = vec![PlacedSpan { start, end, placement }];
         spans.extend(table.group().iter().flat_map(|g| group_spans(placer, g.span(), &shared)));
@@ -155,12 +156,12 @@ impl CatalogSnapshot {
         for table in self.tables() {
             let database = databases.get(&table.name.database()).unwrap_or(&elsewhere.leaders);
             let placer = table.group().and_then(|group| placers.get(&group.id)).unwrap_or(&table);
-            let shared = placement_of(placer, database);
+            let shared = placement_of(self, placer, database);
             if let Some(group) = table.group().filter(|_| placer.id == table.id) {
                 let parts = group_spans(placer, group.span(), &shared);
                 spans.extend(parts.into_iter().map(|span| (span.start.clone(), span)));
             }
-            let placement = placement_outside(table, &shared, database);
+            let placement = placement_outside(placement_of(self, table, database), &shared);
             // A table that is being copied has two storages.
             for stored in [Some(&**table), table.before.as_deref()].into_iter().flatten() {
                 let Span { start, end } = Span::of_prefix(stored.prefix());

@@ -5,6 +5,7 @@ mod ddl;
 mod features;
 mod hba;
 mod options;
+mod placements;
 mod regrouped;
 mod roles;
 mod row;
