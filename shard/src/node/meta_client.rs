@@ -285,6 +285,7 @@ impl Node {
                     return Err(errors::too_old_a_release(format, newest_format));
                 }
                 let node_id = self.register(replica, request.node, newest_format, deadline).await?;
+                self.moves.lock().record_join(NodeId(node_id), self.ranges.clock.monotonic());
                 // Not the stored ones alone: this node may not have registered itself yet, and a
                 // node that cannot reach the meta range's leader would never learn its address.
                 let nodes = self.connector.book();

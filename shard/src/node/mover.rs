@@ -32,6 +32,8 @@ use crate::range::{META_RANGE, Replica, errors, format_of, meta};
 pub(crate) struct Moves {
     /// Since when this node leads the meta range.
     since: Option<Duration>,
+    /// When this node admitted each of the nodes that have joined since.
+    joined: BTreeMap<NodeId, Duration>,
     sizes: HashMap<RangeId, pb::RangeSize>,
     /// Since when each node has reported a full disk.
     full: BTreeMap<NodeId, Duration>,
@@ -64,6 +66,16 @@ impl Moves {
     /// Whether no replica moves, and no rebalancing was asked for.
     pub fn is_idle(&self) -> bool {
         self.running.is_empty() && self.rebalancing.is_none()
+    }
+
+    /// Notes that a node has just been admitted.
+    pub fn record_join(&mut self, node: NodeId, now: Duration) {
+        self.joined.insert(node, now);
+    }
+
+    /// Since when a node could have answered this leader.
+    fn awaited_since(&self, node: NodeId) -> Option<Duration> {
+        self.since.max(self.joined.get(&node).copied())
     }
 
     /// Takes a node's report. `full_at` is the current time, if the node's disk is full.
@@ -223,6 +235,7 @@ impl Node {
         if self.meta_leader_here().is_none() {
             let mut moves = self.moves.lock();
             moves.since = None;
+            moves.joined.clear();
             moves.sizes.clear();
             moves.sums = None;
             moves.full.clear();
@@ -451,14 +464,14 @@ impl Node {
     }
 
     /// For how long a node has not answered this one. One that never did counts from when this node
-    /// began to lead the meta range.
+    /// began to lead the meta range, or from when it joined.
     pub(super) fn silent_for(&self, node: NodeId) -> Duration {
         if node == self.id() {
             return Duration::ZERO;
         }
         let now = self.ranges.clock.monotonic();
         let last_reply = self.seen.lock().get(&node).map(|seen| seen.at);
-        now.saturating_sub(last_reply.or(self.moves.lock().since).unwrap_or(now))
+        now.saturating_sub(last_reply.or(self.moves.lock().awaited_since(node)).unwrap_or(now))
     }
 
     /// The load of each node, for the response to a report.

@@ -100,6 +100,28 @@ async fn the_next_leader_of_the_meta_range_lists_the_past_moves() {
     cluster.stop().await;
 }
 
+/// The others may not reach a new node at once, for instance because its name does not resolve yet.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_silence_of_a_new_node_counts_from_its_admission() {
+    let cluster = Cluster::start(1).await;
+    let leader = cluster.serving(META_RANGE).await;
+    let unknown = NodeId(99);
+    let has_led = || async { Some(()).filter(|()| !leader.silent_for(unknown).is_zero()) };
+    until("the node has led for some time", has_led).await;
+    let asked_at = leader.ranges().clock.monotonic();
+    let node = pb::NodeInfo { rpc_addr: String::from("unreachable"), ..Default::default() };
+    let newest_format = leader.config.accepted_format();
+    let request = pb::JoinRequest { node: Some(node), newest_format, ..Default::default() };
+    let mut call = cluster.make_call(Vec::new());
+    call.node = Some(pb::NodeRequest { body: Some(node_request::Body::Join(request)) });
+    let answer = cluster.call(&leader, call).await.node.and_then(|node| node.body);
+    let Some(node_response::Body::Join(joined)) = answer else { panic!("{answer:?}") };
+    let silence = leader.silent_for(NodeId(joined.node_id));
+    assert!(silence <= leader.ranges().clock.monotonic() - asked_at, "{silence:?}");
+    drop(leader);
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_of_a_lost_node_are_made_elsewhere_and_it_may_come_back() {
     let mut cluster = Cluster::impatient(4).await;
