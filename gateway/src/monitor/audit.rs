@@ -1,5 +1,5 @@
 //! The audit log: a line of JSON for each login, each statement that changes definitions, rights or
-//! the cluster, and each one that was denied.
+//! the cluster or that interrupts a session, and each one that was denied.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -7,11 +7,15 @@ use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::session::activity::AuditAccess;
 use quorate_planner::syntax::fingerprint::without_values;
 use quorate_proto::Timestamp;
+
+use super::activity::Activity;
 
 /// The most characters of a name or a statement that are logged.
 const SHOWN_MAX: usize = 4_096;
@@ -77,5 +81,20 @@ impl Event<'_> {
         if let Err(error) = written {
             tracing::error!(%error, %line, "the audit log cannot be written");
         }
+    }
+}
+
+impl AuditAccess for Activity {
+    fn audit_statement(&self, role: &str, time_us: i64) {
+        let seen = self.row(0);
+        let event = Event {
+            user: &seen.user,
+            role,
+            database: &seen.database,
+            from: seen.address,
+            statement: Some(&seen.text),
+            error: None,
+        };
+        event.record(Timestamp::from_duration(Duration::from_micros(time_us.unsigned_abs())));
     }
 }

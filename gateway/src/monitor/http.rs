@@ -2,7 +2,7 @@
 //! and `/health/stop` for orchestrators, `/metrics` for Prometheus.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 use axum::Router;
 use axum::extract::connect_info::Connected;
@@ -13,6 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use futures::future::BoxFuture;
+use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_proto::NodeService;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::tls::incoming::{Guests, Incoming};
@@ -120,8 +121,26 @@ pub fn serve(listener: TcpListener, routes: Arc<OnceLock<Router>>) -> BoxFuture<
 
 /// The token that a scraper without a certificate must send: `Authorization: Bearer …`.
 fn token() -> Option<String> {
-    let text = std::fs::read_to_string(tls::node_certs()?.dir().join(TOKEN_FILE)).ok()?;
-    Some(text.trim().to_owned()).filter(|token| !token.is_empty())
+    static WARNED: Once = Once::new();
+    let path = tls::node_certs()?.dir().join(TOKEN_FILE);
+    let problem = match std::fs::read_to_string(&path) {
+        Ok(text) if text.trim().is_empty() => String::from("the file is empty"),
+        Ok(text) => return Some(text.trim().to_owned()),
+        Err(error) => error.to_string(),
+    };
+    // Any client can send a token, so it must not be able to fill the log.
+    WARNED.call_once(|| {
+        tracing::warn!("no token admits to /metrics, because of {}: {problem}", path.display());
+    });
+    None
+}
+
+/// Whether a certificate admits to the metrics. That of a user does while its role may log in. The
+/// others need no catalog, which a node may lack when its metrics matter most.
+fn is_admitted(gateway: &Gateway, identity: &Identity) -> bool {
+    let Identity::User(name) = identity else { return true };
+    let catalog = gateway.catalog().current();
+    name == FIRST_NAME || catalog.access().role_named(name).is_some_and(|role| role.can.login)
 }
 
 async fn guarded_metrics(
@@ -132,12 +151,18 @@ async fn guarded_metrics(
 ) -> Result<String, (StatusCode, &'static str)> {
     let sent = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let sent = sent.and_then(|value| value.strip_prefix("Bearer "));
-    let by_token =
-        sent.zip(token()).is_some_and(|(sent, token)| same(sent.as_bytes(), token.as_bytes()));
-    if state.gateway.is_open() || peer.identity.is_some() || by_token {
+    let is_token = |sent: &str| token().is_some_and(|kept| same(sent.as_bytes(), kept.as_bytes()));
+    let is_certified = |identity: &Identity| is_admitted(&state.gateway, identity);
+    if state.gateway.is_open()
+        || peer.identity.as_ref().is_some_and(is_certified)
+        || sent.is_some_and(is_token)
+    {
         return Ok(metrics(state, uri.query() != Some("names=standard")).await);
     }
-    let why = "a certificate of the cluster or the token of its metrics is needed\n";
+    let why = match peer.identity {
+        Some(_) => "the role of the certificate does not exist, or may not log in\n",
+        None => "a certificate of the cluster or the token of its metrics is needed\n",
+    };
     Err((StatusCode::UNAUTHORIZED, why))
 }
 

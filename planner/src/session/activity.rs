@@ -120,6 +120,12 @@ pub struct StatementRow {
     pub advice: Option<Arc<quorate_catalog::sharding::advice::Advice>>,
 }
 
+/// The audit log, as one session writes to it.
+pub trait AuditAccess: fmt::Debug + Send + Sync {
+    /// Records the running statement, which has acted as this role at this time.
+    fn audit_statement(&self, role: &str, time_us: i64);
+}
+
 /// The sessions of the cluster, as one of them sees them. A node that does not answer is left out.
 pub trait ActivityAccess: fmt::Debug + Send + Sync {
     /// The sessions of this node.
@@ -352,12 +358,19 @@ pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) ->
     let catalog = session.names().0.clone();
     let role = session.context.role;
     let notices = session.notices.clone();
+    let audit = session.audit.clone();
+    let role_name = session.context.user.clone();
+    let time_us = session.statement_time_us;
     Ok(Reply::Later(Box::pin(async move {
         let user = access.user_of(pid).await;
         if user.as_ref().is_some_and(|user| !is_for(&catalog, role, user)) {
             let message = "must be a member of the role whose process is being terminated or \
                            whose query is being canceled";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        // Before the signal, which may end this very statement. A denial is audited as an error.
+        if let Some(audit) = audit.filter(|_| user.is_some()) {
+            audit.audit_statement(&role_name, time_us);
         }
         let exists = user.is_some() && access.interrupt(pid, terminates).await;
         if let Some(notices) = notices.filter(|_| !exists) {

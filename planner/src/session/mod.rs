@@ -93,6 +93,8 @@ pub struct SessionValues {
     pub channels: Vec<String>,
     /// The sessions of the node.
     pub activity: Option<Arc<dyn activity::ActivityAccess>>,
+    /// The audit log.
+    pub audit: Option<Arc<dyn activity::AuditAccess>>,
     /// The node.
     pub node: Option<Arc<dyn node::NodeAccess>>,
     /// The replication slots.
@@ -140,6 +142,7 @@ impl SessionValues {
             notify: None,
             channels: Vec::new(),
             activity: None,
+            audit: None,
             node: None,
             slots: None,
             subscriptions: None,

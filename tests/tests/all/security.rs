@@ -213,6 +213,14 @@ async fn a_closed_cluster_lets_in_who_proves_who_it_is() {
     let strange = format!("sslmode=verify-full&sslrootcert={}", strange.display());
     let said = sql(&url("ann:apples", &strange), query).expect_err("another authority");
     assert!(said.contains("certificate"), "{said}");
+
+    for (change, status) in
+        [("ALTER ROLE ann NOLOGIN", 401), ("ALTER ROLE ann LOGIN", 200), ("DROP ROLE ann", 401)]
+    {
+        sql(&first, change).expect(change);
+        let scraped = http(&http_at, "/metrics", Shown::Certificate("client.ann")).await;
+        assert_eq!(scraped, Some(status), "{change}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -287,14 +295,19 @@ async fn rules_decide_who_logs_in_and_the_audit_log_tells() {
     first(&format!("RESTORE FROM 'file://{backups}'"));
     assert_eq!(get_in(), [true, false, false, true]);
     sql(&url("cy:apples"), "DROP ROLE ann").expect_err("no right");
+    let ends_itself = "SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(60)";
+    sql(&url("cy:apples"), ends_itself).expect_err("the session ends");
+    first("SELECT pg_cancel_backend(-1)");
 
     let written = fs::read_to_string(log).expect("the log");
     assert!(!written.contains("apples"), "{written}");
+    assert!(!written.contains("pg_cancel_backend"), "it has found no session: {written}");
     for wanted in [
         [r#""event":"login""#, r#""user":"bob""#, r#""allowed":false"#],
         [r#""event":"login""#, r#""from":"127.0.0.1:"#, r#""allowed":true"#],
         ["CREATE USER cy PASSWORD $1", r#""user":"quorate""#, r#""allowed":true"#],
         ["DROP ROLE ann", r#""user":"cy""#, r#""allowed":false"#],
+        ["pg_terminate_backend", r#""user":"cy""#, r#""allowed":true"#],
     ] {
         let has_all = |line: &str| wanted.iter().all(|part| line.contains(part));
         assert!(written.lines().any(has_all), "{wanted:?} is not in {written}");

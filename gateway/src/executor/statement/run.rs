@@ -454,6 +454,7 @@ impl Executor {
             notify: Some(open.notifications.clone()),
             channels: self.channels.names(),
             activity: Some(self.gateway.sessions.clone()),
+            audit: Some(self.client.activity.clone()),
             node: Some(self.gateway.cluster.clone()),
             subscriptions: Some(self.gateway.clone()),
             reports: Some(self.gateway.clone()),
