@@ -34,6 +34,8 @@ pub struct Build<'a> {
     pub system: &'a dyn SystemTables,
     /// The role that has written the texts; `None` for stored ones.
     pub author: Option<ObjectId>,
+    /// What a literal such as `'now'` means in the author's texts, in microseconds since 1970.
+    pub now_us: Option<i64>,
 }
 
 impl<'a> Build<'a> {
@@ -44,7 +46,7 @@ impl<'a> Build<'a> {
         system: &'a dyn SystemTables,
     ) -> Self {
         let database = catalog.home().as_deref().unwrap_or(MAIN);
-        Self { catalog, path, database, system, author: None }
+        Self { catalog, path, database, system, author: None, now_us: None }
     }
 
     fn context(&self) -> Context<'a> {
@@ -65,8 +67,8 @@ impl<'a> Build<'a> {
     /// What gives texts their stored form.
     pub fn resolver(&self) -> Resolver<'a> {
         let context = self.context();
-        let author = self.author;
-        Resolver { context, renamed: None, simplify: &simplify, author, variables: None }
+        let Self { author, now_us, .. } = *self;
+        Resolver { context, renamed: None, simplify: &simplify, author, now_us, variables: None }
     }
 
     /// Checks that the author may execute the functions of a definition.

@@ -67,7 +67,8 @@ pub struct Settings {
 impl Settings {
     pub(crate) fn build<'a>(&'a self, catalog: &'a Arc<CatalogSnapshot>) -> Build<'a> {
         let author = self.viewer.map(|viewer| viewer.role);
-        Build { catalog, path: &self.path, database: &self.database, system: &System, author }
+        let Self { path, database, .. } = self;
+        Build { catalog, path, database, system: &System, author, now_us: None }
     }
 
     pub(crate) fn purpose(&self) -> Purpose {
@@ -231,6 +232,7 @@ impl Planner {
 
     /// Settles what DDL leaves to planning: defaults are values of their columns, conditions are
     /// conditions, and a date or time among defaults is for everybody what it is in this session.
+    /// `now_us` is the time of a literal such as `'now'`; `None` if the texts are stored already.
     ///
     /// # Errors
     /// What a default or condition says; `0A000` for a default that names a column or holds a
@@ -240,8 +242,9 @@ impl Planner {
         op: &DdlOp,
         catalog: &Arc<CatalogSnapshot>,
         settings: &Settings,
+        now_us: Option<i64>,
     ) -> SqlResult<DdlOp> {
-        let build = settings.build(catalog);
+        let build = Build { now_us, ..settings.build(catalog) };
         let settled = || {
             bodies::refuse_commands(op)?;
             let op = op.bind(&build)?;

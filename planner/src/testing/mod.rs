@@ -220,7 +220,8 @@ impl MemDb {
 
     async fn change(&self, op: &DdlOp) -> SqlResult<Answer> {
         let catalog = self.catalog()?;
-        let op = self.planner.settle_ddl(op, &catalog, &self.settings)?;
+        let now_us = Some(self.clock.load(Ordering::SeqCst));
+        let op = self.planner.settle_ddl(op, &catalog, &self.settings, now_us)?;
         if let DdlOp::Collation(collation) = &op {
             collation.check_options(&catalog)?;
         }

@@ -14,6 +14,9 @@ pub fn parse_time(text: &str) -> SqlResult<i64> {
         return Err(wrong());
     }
     let trimmed = text.trim();
+    if trimmed.eq_ignore_ascii_case("now") {
+        return Ok(parse_timestamp(trimmed, false)?.rem_euclid(DAY));
+    }
     let trimmed = trimmed.strip_prefix(['t', 'T']).unwrap_or(trimmed);
     // A date may begin with four digits too.
     let spelled_out = with_colons(trimmed).filter(|_| !trimmed.contains(':'));

@@ -194,6 +194,16 @@ pub fn check_date(days: i64) -> SqlResult<i32> {
 /// The lists of words and fields of a date or an interval take up to this multiple of its text.
 pub(crate) const PARSING_FACTOR: usize = 16;
 
+/// Whether a text has a word that, in a date or a time, refers to the present. A call of `now()`
+/// does not count.
+pub fn has_relative_word(text: &str) -> bool {
+    let is_end = |c: char| !c.is_ascii_alphabetic();
+    let words = text.split_inclusive(is_end).filter(|word| !word.ends_with('('));
+    words.map(|word| word.trim_end_matches(is_end)).any(|word| {
+        ["now", "today", "tomorrow", "yesterday"].iter().any(|of| word.eq_ignore_ascii_case(of))
+    })
+}
+
 /// The present in the session's zone, for a word that refers to it.
 fn local_now(word: &str) -> SqlResult<i64> {
     let refusal = || SqlError::unsupported(format_args!("the date/time input \"{word}\" here"));
@@ -214,7 +224,9 @@ fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
         "now" => {
             let local = local_now(trimmed)?;
             let (days, micros) = (local.div_euclid(DAY), local.rem_euclid(DAY));
-            return Ok(Parsed::Finite(Stamp { days, micros, place: None }));
+            // The zone alone would not tell which of a repeated hour is meant.
+            let place = style::now().map(|now| Place::Offset(zone::current().offset_at(now)));
+            return Ok(Parsed::Finite(Stamp { days, micros, place }));
         }
         _ => {}
     }

@@ -88,3 +88,14 @@ proptest! {
         let _ = parse_interval(&text);
     }
 }
+
+#[test]
+fn now_is_exact_in_an_hour_that_the_clocks_repeat() {
+    let berlin = Zone::named("Europe/Berlin").unwrap();
+    for utc in ["2026-10-25 00:30+00", "2026-10-25 01:30+00"] {
+        let now = parse_timestamp(utc, true).unwrap();
+        let read = |zoned| style::at(now, || zone::with(berlin, || parse_timestamp("now", zoned)));
+        assert_eq!(read(true).unwrap(), now, "{utc}");
+        assert_eq!(read(false).unwrap(), parse_timestamp("2026-10-25 02:30", false).unwrap());
+    }
+}

@@ -6,10 +6,12 @@ use std::ops::Range;
 use quorate_tests::cluster::Demo;
 use quorate_tests::generator::definitions::{AUTHOR, Case, case};
 use quorate_tests::postgres::{Postgres, program};
+use quorate_tests::shared::Database;
 use quorate_tests::{bank, permit};
 use tokio_postgres::SimpleQueryMessage;
 
 use crate::dumps::{dump, restore};
+use crate::groups::text;
 
 const READERS: [&str; 2] = [
     "SET TimeZone = 'UTC'",
@@ -128,5 +130,26 @@ async fn generated_schemas_keep_their_meaning() {
         check(&restored, case, wanted).await;
         let types = |dump: &str| dump.matches("CREATE TYPE").count();
         assert_eq!(types(&dump(&pg_dump, &restored)), 3, "{name}");
+    }
+}
+
+/// `tests/slt` has the definitions in a transaction block.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn now_in_a_definition_is_the_start_of_the_transaction_that_runs_it() {
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
+    let in_one_query = "CREATE TABLE listed (at timestamptz DEFAULT 'now');
+        INSERT INTO listed DEFAULT VALUES RETURNING at = now()";
+    assert_eq!(text(&client, in_one_query).await, "t");
+
+    for (name, begin, end) in [("alone", "", ""), ("in_block", "BEGIN", "COMMIT")] {
+        let create = format!("CREATE TABLE {name} (at timestamptz DEFAULT 'now')");
+        let parsed = client.prepare(&create).await.expect("it is parsed");
+        let between = text(&client, "SELECT now()").await;
+        client.batch_execute(begin).await.expect(begin);
+        client.execute(&parsed, &[]).await.expect("it runs");
+        client.batch_execute(end).await.expect(end);
+        let insert = format!("INSERT INTO {name} DEFAULT VALUES RETURNING at >= '{between}'");
+        assert_eq!(text(&client, &insert).await, "t", "{name}");
     }
 }

@@ -71,7 +71,10 @@ impl Executor {
                 }
             }
             let text = &prepared.statement.text;
-            if !self.lock_for(op, Origin::Written, &settled.objects, text).await? {
+            let is_stale = self.lock_for(op, Origin::Written, &settled.objects, text).await?;
+            // `'now'` means the start of the transaction, which may only just have begun.
+            let times = settled.now_us.zip(self.begun_us());
+            if !is_stale && times.is_none_or(|(now_us, begun_us)| now_us == begun_us) {
                 let triggers = self.event_triggers(op);
                 return match triggers.is_empty() {
                     true => self.ddl(op, Origin::Written).await,

@@ -71,8 +71,8 @@ impl Executor {
                     .access()
                     .has_rights_of(role, catalog.access().owner(On::Object(table.id)))
             {
-                let settle =
-                    || self.gateway.planner().settle_ddl(&op, &catalog, &self.planner_settings);
+                let planner = self.gateway.planner();
+                let settle = || planner.settle_ddl(&op, &catalog, &self.planner_settings, None);
                 let op = self.client.watched(settle)?;
                 while self.lock_for(&op, Origin::Derived, &[], "REINDEX").await? {}
                 self.ddl(&op, Origin::Derived).await?;

@@ -18,6 +18,7 @@ use quorate_planner::plan::Prepared;
 use quorate_planner::rows::Placement;
 use quorate_planner::syntax::legacy_strings::as_standard;
 use quorate_planner::types::PgType;
+use quorate_planner::types::datetime::has_relative_word;
 
 use super::prepared::{PreparedStatement, Settled};
 use crate::executor::Executor;
@@ -112,6 +113,7 @@ impl Executor {
                 catalog: Arc::downgrade(&self.txn.catalog()),
                 path: self.planner_settings.path.clone(),
                 objects: Vec::new(),
+                now_us: None,
             })
         });
         self.planner().resolve_names(&mut statement).await?;
@@ -127,12 +129,15 @@ impl Executor {
             StatementKind::Ddl(op) => {
                 let planner = self.gateway.planner();
                 let catalog = self.txn.catalog();
-                let settle = || {
-                    self.client.watched(|| planner.settle_ddl(op, &catalog, &self.planner_settings))
-                };
+                let clock = self.gateway.kv().clock();
+                let now_us = self.begun_us().unwrap_or_else(|| clock.physical().to_micros());
+                let bind =
+                    || planner.settle_ddl(op, &catalog, &self.planner_settings, Some(now_us));
+                let settle = || self.client.watched(bind);
                 let (op, dependencies) = Dependencies::record(&catalog, settle);
                 if let Some(settled) = &mut settled {
                     settled.objects = dependencies.objects().collect();
+                    settled.now_us = has_relative_word(&statement.text).then_some(now_us);
                 }
                 let op = Box::pin(self.with_new_values(op?)).await?;
                 statement.kind = StatementKind::Ddl(op);
@@ -166,14 +171,23 @@ impl Executor {
         }))
     }
 
+    /// When the open transaction began.
+    pub(crate) fn begun_us(&self) -> Option<i64> {
+        self.txn.open().map(|open| open.txn.begun_at().to_micros())
+    }
+
     /// A prepared command with its names as the catalog and the search path resolve them now.
     pub(crate) async fn resolved_now(
         &mut self,
         prepared: &Arc<PreparedStatement>,
     ) -> Result<Arc<PreparedStatement>, SqlError> {
+        let is_other_time = |now_us: i64| {
+            self.begun_us().map_or(now_us < self.statement_time_us, |begun_us| begun_us != now_us)
+        };
         let is_outdated = |settled: &&Settled| {
             settled.catalog.as_ptr() != Arc::as_ptr(&self.txn.catalog())
                 || settled.path != self.planner_settings.path
+                || settled.now_us.is_some_and(is_other_time)
         };
         match prepared.settled.as_deref().filter(is_outdated) {
             Some(settled) => Box::pin(self.prepare(settled.written.clone(), &[])).await,

@@ -24,8 +24,8 @@ pub(crate) struct Planned {
     pub(crate) is_retyped: bool,
 }
 
-/// What a command with names was prepared from. It is prepared again if the catalog or the search
-/// path has changed.
+/// What a command with names was prepared from. It is prepared again if the catalog, the search
+/// path or the meaning of `'now'` has changed.
 #[derive(Clone)]
 pub(crate) struct Settled {
     /// The statement as the client wrote it.
@@ -34,6 +34,8 @@ pub(crate) struct Settled {
     pub(crate) path: Path,
     /// The objects that a schema change has looked up.
     pub(crate) objects: Vec<ObjectId>,
+    /// The time that a schema change has taken for `'now'`, if it may have such a literal.
+    pub(crate) now_us: Option<i64>,
 }
 
 /// Whether two definitions of a type differ at most in names and labels.

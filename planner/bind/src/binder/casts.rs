@@ -7,12 +7,13 @@ use quorate_functions::cast::{Context, allowed, keeps_value, string};
 use quorate_functions::resolve::common::common_type;
 use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_OID, TYPE_OID};
 use quorate_types::array::element_of;
+use quorate_types::datetime::has_relative_word;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::loose_input::respelled;
 use quorate_types::simple::object_ids;
 use quorate_types::text::from_text;
-use quorate_types::{Moment, PgType, RowType, Simple};
+use quorate_types::{Moment, PgType, RowType, Simple, style};
 use sqlparser::ast;
 
 use super::literals::{signed_number, unknown};
@@ -39,16 +40,16 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Whether a literal's value depends on the time at which it is read.
+/// Whether a literal is a date or a time whose value depends on when it is read.
 fn is_moment(text: &str, ty: PgType) -> bool {
     use PgType::{Date, Time, Timestamp, TimestampTz};
-    let is_word = |word: &str| {
-        ["now", "today", "tomorrow", "yesterday"]
-            .iter()
-            .any(|special| word.eq_ignore_ascii_case(special))
-    };
     matches!(ty, Date | Time | Timestamp | TimestampTz | PgType::Simple(Simple::TimeTz))
-        && text.split_whitespace().any(is_word)
+        && has_relative_word(text)
+}
+
+/// Whether a valid literal has such a value anywhere, also in an array, a range or a row.
+pub(crate) fn has_moment(text: &str, ty: PgType) -> bool {
+    has_relative_word(text) && style::fixed(style::current(), || from_text(text, ty)).is_err()
 }
 
 /// The type that a call with one argument casts to, as `int4('1')` does.
@@ -171,6 +172,7 @@ impl Binder<'_> {
         let text = respelled.as_deref().unwrap_or(text);
         let catalog = self.context.catalog;
         let oid = |oid: u32| Datum::Int(oid.into());
+        let read = || from_text(text, ty).map_err(|error| error.about(Mention::Literal, text));
         let value = match ty {
             PgType::RegClass | PgType::RegType if text == "-" => oid(0),
             PgType::RegClass | PgType::RegType if is_digits(text) => from_text(text, PgType::Oid)?,
@@ -189,11 +191,14 @@ impl Binder<'_> {
                 object_ids::bytes_of(objects.oid(kind, text)?).into()
             }
             CONFIG => self.config_literal(text)?,
+            _ if let Some(now_us) = self.written_at_us.filter(|_| self.takes_notes()) => {
+                style::at(now_us, read)?
+            }
             _ if is_moment(text, ty) => {
                 self.has_moments = true;
                 return Ok(cast(Expr::text(text), ty, true));
             }
-            _ => from_text(text, ty).map_err(|error| error.about(Mention::Literal, text))?,
+            _ => read()?,
         };
         Ok(Expr::constant(value, ty))
     }

@@ -32,6 +32,7 @@ impl Binder<'_> {
             renamed: None,
             simplify: &|_| Ok(()),
             author: None,
+            now_us: None,
             variables: None,
         };
         let as_written = RoutineDef { body: written.clone(), ..def.clone() };

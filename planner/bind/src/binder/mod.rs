@@ -76,6 +76,7 @@ use std::sync::Arc;
 
 use access::{Access, Reader};
 pub use calls::has_function;
+pub(crate) use casts::has_moment;
 pub use derivation::is_collatable;
 pub(crate) use inlining::Inputs;
 pub(crate) use items::{At, Source};
@@ -221,6 +222,8 @@ pub struct Binder<'a> {
     locks: Option<LockStrength>,
     current_of: Option<(String, Arc<TableDef>)>,
     has_moments: bool,
+    /// What `'now'` means in the text whose notes are taken, if that text is new.
+    written_at_us: Option<i64>,
     /// The `WITH` queries that took their reader's place.
     inlined: usize,
     waits: bool,
@@ -286,6 +289,7 @@ impl<'a> Binder<'a> {
             locks: None,
             current_of: None,
             has_moments: false,
+            written_at_us: None,
             inlined: 0,
             waits: false,
             shows_statistics: false,
@@ -322,6 +326,12 @@ impl<'a> Binder<'a> {
     pub(crate) fn without_path(mut self) -> Self {
         self.reader.path = names::public_alone();
         self.reader.is_resolved = true;
+        self
+    }
+
+    /// Reads a literal such as `'today'` as the constant that it is at this time.
+    pub(crate) fn written_at(mut self, now_us: Option<i64>) -> Self {
+        self.written_at_us = now_us;
         self
     }
 

@@ -91,7 +91,7 @@ impl Notes {
 impl Binder<'_> {
     /// Whether notes are taken for the text that is being bound. Those of other definitions that it
     /// uses are not wanted.
-    fn takes_notes(&self) -> bool {
+    pub(super) fn takes_notes(&self) -> bool {
         self.notes.is_some() && self.reader.depth == 0
     }
 

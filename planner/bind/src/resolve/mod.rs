@@ -65,6 +65,8 @@ pub struct Resolver<'a> {
     pub simplify: &'a dyn Fn(&mut Expr) -> SqlResult<()>,
     /// The role that has written the text, and needs `USAGE` on the schemas of what it names.
     pub author: Option<ObjectId>,
+    /// When the author has written it. A literal such as `'today'` is stored as its value then.
+    pub now_us: Option<i64>,
     /// The inputs of the routine whose body the text is part of.
     pub variables: Option<&'a dyn Variables>,
 }
@@ -94,7 +96,8 @@ impl<'a> Resolver<'a> {
     /// unresolved.
     fn given<T>(&self, bind: impl Fn(Binder<'a>) -> SqlResult<T>) -> SqlResult<T> {
         let stored = self.renamed.and_then(|_| bind(self.binder().without_path()).ok());
-        stored.map_or_else(|| bind(self.binder()), Ok)
+        let now_us = self.now_us.filter(|_| self.author.is_some() && self.renamed.is_none());
+        stored.map_or_else(|| bind(self.binder().written_at(now_us)), Ok)
     }
 
     fn check_schemas(&self, objects: impl IntoIterator<Item = ObjectId>) -> SqlResult<()> {

@@ -15,7 +15,7 @@ use sqlparser::ast::{self, DataType, Expr, Ident, Statement, TableFactor, Visito
 use sqlparser::tokenizer::Span;
 
 use super::constants;
-use crate::binder::{At, Notes};
+use crate::binder::{At, Notes, has_moment};
 use crate::places::{at_expr, at_factor, at_name, name_parts};
 
 /// Collects the parts of a text that are replaced.
@@ -93,13 +93,14 @@ impl Edits<'_> {
         }
     }
 
-    /// A literal that names an object or the label of an enumerated type.
+    /// A literal that names an object, the label of an enumerated type, or a time such as `today`.
     fn literal(&mut self, written: &ast::ValueWithSpan, is_cast: bool) {
         let noted = self.notes.literals.get(&At(written.span.start.line));
         let Some(constant) = noted.and_then(Option::as_ref) else { return };
         let cast = match constant.ty {
             PgType::RegClass if !is_cast => "::regclass",
             ty if constants::names_object(ty) || matches!(ty, PgType::Enum(_)) => "",
+            ty if written.value.clone().into_string().is_some_and(|s| has_moment(&s, ty)) => "",
             _ => return,
         };
         if let Some(value) = constants::value_of(constant, self.renamed) {
@@ -150,7 +151,10 @@ impl Visitor for Edits<'_> {
             Expr::Function(call) => self.routine(&call.name),
             Expr::Collate { collation, .. } => self.user_type(collation),
             Expr::Value(value) => self.literal(value, false),
-            Expr::TypedString(typed) => self.data_type(&typed.data_type),
+            Expr::TypedString(typed) => {
+                self.literal(&typed.value, true);
+                self.data_type(&typed.data_type);
+            }
             Expr::Cast { expr, data_type, .. } => {
                 if let Expr::Value(value) = unnested(expr) {
                     self.literal(value, true);

@@ -127,7 +127,9 @@ impl ExpiryOptions {
     /// Gives the expression its stored form.
     pub(super) fn bind(&mut self, table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
         let Some(Some(sql)) = &mut self.sql else { return Ok(()) };
-        build.resolve(sql, Some(table), &Role::Expiry).map_err(without_position)?;
+        // With a constant in place of `'tomorrow'`, all rows would expire on that day.
+        let timeless = Build { now_us: None, ..*build };
+        timeless.resolve(sql, Some(table), &Role::Expiry).map_err(without_position)?;
         check(sql, table, build)
     }
 }
