@@ -8,6 +8,8 @@ use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use tokio_postgres::Client;
 
+use crate::groups::text;
+
 const ACCOUNTS: i64 = 40;
 const PATIENCE: Duration = Duration::from_secs(180);
 
@@ -143,6 +145,33 @@ async fn a_table_says_how_many_replicas_it_has_and_where() {
     client.batch_execute("ALTER TABLE eu RESET (replicas)").await.expect("it is reset");
     wait_until_async("the others go", PATIENCE, async || {
         replicas_of(&client, "eu").await.iter().all(|replicas| replicas.len() == 1)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_not_seen_a_split_changes_the_range_that_is_named() {
+    let _permit = permit::light().await;
+    let cluster = Cluster::three().await;
+    let splitter = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let unaware = bank::connect(&cluster.url(1)).await.expect("it answers");
+    text(&splitter, "CREATE TABLE t (a int8 PRIMARY KEY)").await;
+    text(&splitter, "ALTER TABLE t SPLIT AT VALUES (0)").await;
+    text(&unaware, "SELECT FROM t WHERE a = 20").await;
+    text(&splitter, "ALTER TABLE t SPLIT AT VALUES (10)").await;
+    let route = async |key: i64| {
+        let shown = text(&splitter, &format!("SHOW LEADER FROM TABLE t FOR VALUES ({key})")).await;
+        let fields = Vec::from_iter(shown.split('|').map(str::to_owned));
+        (fields[0].clone(), fields[1].clone())
+    };
+    wait_until_async("the right half is led by node 3", PATIENCE, async || {
+        let ((left, _), (right, leader)) = (route(0).await, route(10).await);
+        if left != right && leader != "3" {
+            // The new range may not serve yet.
+            _ = unaware.batch_execute(&format!("ALTER RANGE {right} TRANSFER LEADER TO 3")).await;
+        }
+        assert_ne!(route(0).await.1, "3", "the left half was not named");
+        leader == "3"
     })
     .await;
 }

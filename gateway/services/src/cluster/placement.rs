@@ -281,7 +281,7 @@ impl Cluster {
             self.change_range(descriptor.range_id, &[node], ChangeReplicas(request)).await?;
         }
         let body = TransferLeader(pb::TransferLeaderRequest { node_id: node, stay: true });
-        let request = Outgoing { key: key.clone(), body };
+        let request = self.addressed_to(&descriptor, leader, body);
         match self.kv.sender().settle(request, RELOCATE_TIMEOUT).await {
             Ok(pb::range_response::Body::TransferLeader(answer)) if answer.stays => {
                 Ok(Some(descriptor.end))
@@ -289,6 +289,18 @@ impl Cluster {
             Ok(_) => Ok(None),
             Err(failure) => Err(not_changed(descriptor.range_id, failure.to_string())),
         }
+    }
+
+    /// A request for a range as a whole. It is routed by the range's first key, so the route is
+    /// renewed first: one from before a split leads to the left half.
+    fn addressed_to(
+        &self,
+        range: &pb::RangeDescriptor,
+        leader: u64,
+        body: range_request::Body,
+    ) -> Outgoing {
+        self.kv.sender().adopt(range.clone(), leader);
+        Outgoing { key: range.start.clone(), body }
     }
 
     /// Removes a node's replica of a range, and gives the node a new copy from the others.
@@ -358,7 +370,7 @@ impl Cluster {
             }
             _ => None,
         };
-        let request = Outgoing { key: found.descriptor.start, body };
+        let request = self.addressed_to(&found.descriptor, found.leader, body);
         let changed = self.kv.sender().settle(request, RELOCATE_TIMEOUT).await;
         changed.map(|_| warning).map_err(|failure| not_changed(range, failure.to_string()))
     }
