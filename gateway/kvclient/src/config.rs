@@ -17,8 +17,8 @@ pub const SEND_RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 pub const SUSPECT_TTL: Duration = Duration::from_secs(2);
 /// How long an answer to a call outweighs a missed ping, which a busy node may answer too late.
 pub const ANSWER_TTL: Duration = Duration::from_secs(1);
-/// How long after [`SUSPECT_TTL`] the node still counts as unresponsive, unless it answers.
-pub const UNRESPONSIVE_TTL: Duration = Duration::from_secs(3);
+/// How long after a failed call the node counts as unresponsive, unless it answers.
+pub const UNRESPONSIVE_TTL: Duration = Duration::from_secs(5);
 /// How long the finding that a range has no majority stays valid.
 pub const NO_MAJORITY_TTL: Duration = Duration::from_secs(1);
 /// How long a statement waits for a range without a majority: other nodes may be starting.

@@ -13,17 +13,31 @@ use quorate_txn::config::ATTEMPT_TIMEOUT;
 use super::ranges::Route;
 use crate::config::{ANSWER_TTL, MAJORITY_TIMEOUT, NO_MAJORITY_TTL, SUSPECT_TTL, UNRESPONSIVE_TTL};
 
+/// A node whose last call failed.
+struct Suspect {
+    failed_at: Duration,
+    /// Other replicas are preferred until then. A probe extends it.
+    avoided_until: Duration,
+}
+
+/// The finding that a range has no majority.
+pub(super) struct NoMajority {
+    expires_at: Duration,
+    /// When the oldest of the calls failed on which the finding rests.
+    since: Duration,
+    /// The names of the silent nodes.
+    silent: String,
+}
+
 /// What this gateway has observed about the availability of nodes.
 pub(super) struct NodeHealth {
     clock: Arc<NodeClock>,
     connector: Arc<dyn Connector>,
     /// When each node last answered a call.
     answered_at: Mutex<BTreeMap<NodeId, Duration>>,
-    /// Nodes whose last call failed, and the time until which other replicas are preferred.
-    suspects: Mutex<BTreeMap<NodeId, Duration>>,
-    /// For the last range found without a majority: when that finding expires, and the silent
-    /// nodes.
-    pub(super) no_majority: Mutex<Option<(Duration, String)>>,
+    suspects: Mutex<BTreeMap<NodeId, Suspect>>,
+    /// The last range that was found without a majority.
+    pub(super) no_majority: Mutex<Option<NoMajority>>,
 }
 
 impl NodeHealth {
@@ -39,7 +53,9 @@ impl NodeHealth {
 
     /// Records that a call to the node failed.
     pub(super) fn call_failed(&self, node: NodeId) {
-        self.suspects.lock().insert(node, self.clock.monotonic() + SUSPECT_TTL);
+        let failed_at = self.clock.monotonic();
+        let suspect = Suspect { failed_at, avoided_until: failed_at + SUSPECT_TTL };
+        self.suspects.lock().insert(node, suspect);
     }
 
     /// Records that the node answered.
@@ -60,34 +76,40 @@ impl NodeHealth {
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
         let now = self.clock.monotonic();
         self.is_unreachable(node, now)
-            || self.suspects.lock().get(&node).is_some_and(|until| now < *until)
+            || self.suspects.lock().get(&node).is_some_and(|suspect| now < suspect.avoided_until)
     }
 
     /// After a failed request, records whether the range has lost its majority of responsive nodes.
     pub(super) fn count_silent(&self, route: &Route) {
         let now = self.clock.monotonic();
         let suspects = self.suspects.lock();
-        let is_silent = |node: &u64| {
-            self.is_unreachable(NodeId(*node), now)
-                || suspects.get(&NodeId(*node)).is_some_and(|until| now < *until + UNRESPONSIVE_TTL)
+        let last_failure = |node: NodeId| match self.is_unreachable(node, now) {
+            true => Some(now),
+            false => suspects.get(&node).map(|suspect| suspect.failed_at),
         };
-        let voters = route.range.voters().map(|replica| replica.node_id);
-        let silent: Vec<u64> = voters.filter(is_silent).collect();
-        if silent.is_empty() || route.range.is_majority(|voter| !silent.contains(&voter.node_id)) {
+        let voters = route.range.voters().map(|replica| NodeId(replica.node_id));
+        let failures = voters.filter_map(|node| Some((node, last_failure(node)?)));
+        let silent = BTreeMap::from_iter(failures.filter(|(_, at)| now < *at + UNRESPONSIVE_TTL));
+        let Some(&since) = silent.values().min() else { return };
+        if route.range.is_majority(|voter| !silent.contains_key(&NodeId(voter.node_id))) {
             return;
         }
-        let names: Vec<String> = silent.iter().map(|node| NodeId(*node).to_string()).collect();
-        *self.no_majority.lock() = Some((now + NO_MAJORITY_TTL, names.join(", ")));
+        let silent = Vec::from_iter(silent.keys().map(NodeId::to_string)).join(", ");
+        let expires_at = now + NO_MAJORITY_TTL;
+        *self.no_majority.lock() = Some(NoMajority { expires_at, since, silent });
     }
 
     /// Returns the silent nodes if some range currently lacks a majority and the caller has waited
-    /// long enough to give up.
+    /// long enough to give up. Each node has failed during that wait: one that failed earlier may
+    /// be back.
     pub(super) fn missing_majority(&self, waited: Duration) -> Option<String> {
         if waited < MAJORITY_TIMEOUT {
             return None;
         }
-        let stuck = self.no_majority.lock().clone();
-        stuck.filter(|(until, _)| self.clock.monotonic() < *until).map(|(_, silent)| silent)
+        let now = self.clock.monotonic();
+        let found = self.no_majority.lock();
+        let found = found.as_ref()?;
+        (now < found.expires_at && now <= found.since + waited).then(|| found.silent.clone())
     }
 
     /// Whether to avoid a node now: a call to a frozen node takes seconds to fail. When the
@@ -99,9 +121,9 @@ impl NodeHealth {
         }
         match self.suspects.lock().get_mut(&node) {
             None => false,
-            Some(until) if now < *until => true,
-            Some(until) => {
-                *until = now + ATTEMPT_TIMEOUT;
+            Some(suspect) if now < suspect.avoided_until => true,
+            Some(suspect) => {
+                suspect.avoided_until = now + ATTEMPT_TIMEOUT;
                 false
             }
         }

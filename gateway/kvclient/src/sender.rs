@@ -292,12 +292,10 @@ impl Sender {
         let mut why = String::from("no node is known");
         for attempt in 0..LOCATE_ATTEMPTS {
             self.refuse_if_off()?;
-            let (sure, suspects): (Vec<_>, Vec<_>) = self
-                .connector
-                .nodes()
-                .into_iter()
-                .partition(|node| !self.health.claim_probe(*node));
+            let (suspects, sure): (Vec<_>, Vec<_>) =
+                self.connector.nodes().into_iter().partition(|node| self.health.is_suspect(*node));
             for node in sure.into_iter().chain(suspects) {
+                self.health.claim_probe(node);
                 let body = node_request::Body::Locate(pb::LocateRequest {
                     start: Bytes::copy_from_slice(start),
                     end: Bytes::copy_from_slice(end),
@@ -505,13 +503,15 @@ impl Sender {
         }
         let replicas = &route.range.replicas;
         let nodes = || replicas.iter().map(|replica| NodeId(replica.node_id));
-        let mut sure: Vec<NodeId> =
-            nodes().filter(|node| !self.health.claim_probe(*node)).collect();
+        let mut sure: Vec<NodeId> = nodes().filter(|node| !self.health.is_suspect(*node)).collect();
         if sure.is_empty() {
             sure = leader.map_or_else(|| nodes().collect(), |leader| vec![leader]);
         }
         let turn = usize::try_from(self.metrics.calls.load(Ordering::Relaxed)).unwrap_or(0);
-        sure.get(turn.checked_rem(sure.len())?).copied()
+        let chosen = *sure.get(turn.checked_rem(sure.len())?)?;
+        // Only the node that is called is probed. The others must stay available for that.
+        self.health.claim_probe(chosen);
+        Some(chosen)
     }
 
     /// Corrects the cache from an error.

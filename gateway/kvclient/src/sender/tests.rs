@@ -8,7 +8,7 @@ use quorate_txn::clock::ManualClock;
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 
 use super::*;
-use crate::config::{ANSWER_TTL, MAJORITY_TIMEOUT};
+use crate::config::{ANSWER_TTL, MAJORITY_TIMEOUT, SUSPECT_TTL};
 use crate::testing::TestClock;
 
 /// Two nodes and a range of the whole keyspace.
@@ -197,6 +197,28 @@ async fn a_range_that_has_lost_its_majority_is_known_until_it_is_back() {
     *sender.health.no_majority.lock() = None;
     sender.settle(request, Duration::ZERO).await.expect("two of three are a majority");
     assert_eq!(sender.health.missing_majority(MAJORITY_TIMEOUT), None);
+}
+
+/// The third node failed and came back, and no request has needed it since. Then the leader fails.
+#[tokio::test]
+async fn a_node_that_failed_before_a_statement_does_not_count_against_the_majority() {
+    for pause in [Duration::from_millis(100), SUSPECT_TTL * 10] {
+        let (pair, _, request) = pair_led_by_the_first(&[1, 2, 3]);
+        let time = Arc::new(ManualClock::new(Timestamp::from_duration(Duration::from_secs(1))));
+        let clock = NodeClock::new(time.clone(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
+        let sender = Sender::new(Arc::new(Both(pair.clone())), Arc::new(clock), Bytes::new());
+        sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
+        sender.health.call_failed(NodeId(3));
+        time.advance(pause);
+        pair.first_is_down.store(true, Ordering::Relaxed);
+        time.advance(MAJORITY_TIMEOUT);
+        for _ in 0..8 {
+            let answers = sender.round(vec![request.clone()], ATTEMPT_TIMEOUT).await;
+            assert!(answers.iter().all(Result::is_err), "nobody leads");
+            assert_eq!(sender.health.missing_majority(MAJORITY_TIMEOUT), None, "{pause:?}");
+        }
+        assert!(!sender.health.is_suspect(NodeId(3)), "the third node is not avoided");
+    }
 }
 
 /// T3: the leader's clock jumps. A gateway that knows its own clock is right continues with the
