@@ -140,9 +140,20 @@ impl<'a> Names<'a> {
             let oids = text.split(|c: char| !c.is_ascii_digit()).filter(|oid| !oid.is_empty());
             return Some(oids.map(|oid| self.name(&target, oid)).collect::<Vec<_>>().join(","));
         }
+        if name == "attoptions" {
+            return options_of_users(text);
+        }
         let is_standard = ["specific_name", "constraint_name", "object_name"].contains(&&**name);
         is_standard.then(|| self.standard_name(text)).flatten().or_else(|| Some(text.to_owned()))
     }
+}
+
+/// The options of a column without `pg_attver`, which PostgreSQL keeps for itself since 15.20. Its
+/// value is a position in the log.
+fn options_of_users(array: &str) -> Option<String> {
+    let options = array.trim_matches(['{', '}']).split(',');
+    let kept = Vec::from_iter(options.filter(|option| !option.starts_with("pg_attver=")));
+    (!kept.is_empty()).then(|| format!("{{{}}}", kept.join(",")))
 }
 
 /// Whether PostgreSQL has a tree of its nodes in a column. Quorate has SQL there, which the dump
