@@ -186,6 +186,27 @@ fn warnings(url: &str, statement: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_in_a_shard_group_warns_once_of_the_placement_that_it_ignores() {
+    let _permit = permit::light().await;
+    let demo = cluster::Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let warned = |sql: &str| warnings(demo.url(), sql);
+    let member = |name: &str, key: u8, more: &str| {
+        warned(&format!(
+            "CREATE TABLE {name} PARTITION OF p FOR VALUES IN ({key})
+                WITH (shard_key = 'k', shard_group = '{name}'{more})"
+        ))
+    };
+    assert_eq!(warned("CREATE TABLE p (k int PRIMARY KEY) PARTITION BY LIST (k)"), "");
+    assert_eq!(member("first", 1, ""), "");
+    let said = warned("ALTER TABLE p SET (replicas = 1)");
+    assert!(said.contains("\"first\" is in a shard group, so it does not take the replicas"));
+    let said = member("second", 2, "");
+    assert!(said.contains("\"second\"") && !said.contains("\"first\""), "{said}");
+    assert_eq!(member("third", 3, ", replicas = 1"), "");
+    assert_eq!(warned("CREATE TABLE rest PARTITION OF p DEFAULT"), "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_repair() {
     let _permit = permit::light().await;
     let in_zone = |zone: &str, nodes| {

@@ -1,6 +1,7 @@
 //! The placement constraints of tables, as statements meet them: warnings, the wait for binding
 //! constraints, and the refusal of moves that break them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +71,24 @@ fn pairs(before: &CatalogSnapshot, after: &CatalogSnapshot) -> Vec<String> {
     new.map(warning).collect()
 }
 
+/// A warning for each partition that has come to ignore a placement of a table above it.
+fn grouped_partitions(before: &CatalogSnapshot, after: &CatalogSnapshot) -> BTreeSet<String> {
+    let placed = after.linked_tables(Link::Placed).filter(|table| table.partitioning.is_some());
+    let warning = |table: Arc<TableDef>| {
+        let ignored = after.ignored_placement_of(&table);
+        let known = |old: &Arc<TableDef>| before.ignored_placement_of(old) == ignored;
+        (!ignored.is_empty() && !before.table_by_id(table.id).is_some_and(known)).then(|| {
+            format!(
+                "partition \"{}\" is in a shard group, so it does not take the {} of the tables \
+                 above it; set them on the partition itself",
+                table.name.dotted(),
+                ignored.join(" and ")
+            )
+        })
+    };
+    placed.flat_map(|table| after.with_partitions(table)).filter_map(warning).collect()
+}
+
 /// A warning if a table with binding constraints was copied for its first primary key, while the
 /// cluster cannot place new storage ahead of its rows (rule I9).
 fn unplaced_copy(before: &CatalogSnapshot, table: &TableDef) -> Option<String> {
@@ -105,6 +124,7 @@ impl Cluster {
         };
         let changed = Vec::from_iter(after.linked_tables(Link::Placed).filter(is_changed));
         let mut warnings = pairs(before, after);
+        warnings.extend(grouped_partitions(before, after));
         if changed.is_empty() {
             return warnings;
         }

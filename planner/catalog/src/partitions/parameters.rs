@@ -9,6 +9,10 @@ use crate::store::objects::Link;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
+fn shares_ranges(table: &TableDef) -> bool {
+    table.group().is_some_and(|group| group.name.is_some())
+}
+
 impl CatalogSnapshot {
     /// The table and its ancestors, the nearest first.
     fn lineage<'a>(&'a self, table: &'a TableDef) -> impl Iterator<Item = &'a TableDef> {
@@ -18,8 +22,17 @@ impl CatalogSnapshot {
     /// The tables whose parameters place a table. A member of a named shard group shares its ranges
     /// with other owners' tables, so its ancestors do not place it.
     fn placers<'a>(&'a self, table: &'a TableDef) -> impl Iterator<Item = &'a TableDef> {
-        let shares_ranges = table.group().is_some_and(|group| group.name.is_some());
-        self.lineage(table).take(if shares_ranges { 1 } else { usize::MAX })
+        self.lineage(table).take(if shares_ranges(table) { 1 } else { usize::MAX })
+    }
+
+    /// The parameters that an ancestor sets and that do not place a table because of its group.
+    pub fn ignored_placement_of(&self, table: &TableDef) -> Vec<&'static str> {
+        let lacks_constraints = self.constraints_of(table).is_none()
+            && self.lineage(table).any(|of| of.constraints.is_some());
+        let lacks_replicas = self.replicas_of(table).is_none()
+            && self.lineage(table).any(|of| of.replicas.is_some());
+        let all = [("constraints", lacks_constraints), ("replicas", lacks_replicas)];
+        all.into_iter().filter_map(|(name, is_ignored)| is_ignored.then_some(name)).collect()
     }
 
     /// The number of a table's replicas; `None` for that of the cluster.
