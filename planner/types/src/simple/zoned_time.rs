@@ -5,8 +5,7 @@ use crate::clock_time::{parse_time, write_time};
 use crate::datetime::PARSING_FACTOR;
 use crate::datetime::{DAY, SECOND};
 use crate::error::{SqlResult, SqlState};
-use crate::watchdog;
-use crate::zone;
+use crate::{style, watchdog, zone};
 
 /// A time of day, and how many seconds west of UTC it is meant.
 pub fn bytes_of(micros: i64, west: i32) -> Vec<u8> {
@@ -51,11 +50,15 @@ fn split_zone(text: &str) -> Option<(&str, i32)> {
 pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
     watchdog::reserve(text.len() * PARSING_FACTOR);
     let trimmed = text.trim();
-    let (time, west) =
-        match crate::clock_time::split_named_zone(trimmed).or_else(|| split_zone(trimmed)) {
-            Some(found) => found,
-            None => (trimmed, zone::west_of_session()?),
-        };
+    let (time, west) = match crate::clock_time::split_named_zone(trimmed)
+        .or_else(|| split_zone(trimmed))
+    {
+        Some(found) => found,
+        None if let Some(now) = style::now().filter(|_| trimmed.eq_ignore_ascii_case("now")) => {
+            (trimmed, i32::try_from(-zone::current().offset_at(now)).unwrap_or(0))
+        }
+        None => (trimmed, zone::west_of_session()?),
+    };
     let micros = parse_time(time).map_err(|mut error| {
         if error.sqlstate == SqlState::INVALID_DATETIME_FORMAT {
             error.message = wrong(Simple::TimeTz, text).message.clone();
