@@ -97,7 +97,8 @@ impl Names<'_> {
         if let Some(before) = parts.filter(|parts| is_dotted && !parts.is_empty()) {
             let mut parts = before.clone();
             (self.each)(kind, &mut parts);
-            if parts != before {
+            // The stored name of a sequence can be a keyword without quotes.
+            if parts != before || kind == Kind::Relation {
                 *text = parts.iter().map(|part| deparse::name(part)).collect::<Vec<_>>().join(".");
             }
         }

@@ -49,6 +49,14 @@ const CONDITIONS: [&str; 16] = [
     "coalesce({s}, '') || 'x' ~ '^(a|x)'",
 ];
 
+/// Conditions whose literals are read once, when the definition is written. Views refuse them.
+const RELATIVE_CONDITIONS: [&str; 4] = [
+    "{at} < 'now'",
+    "{d} < date 'today'",
+    "{d} NOT BETWEEN 'yesterday' AND 'tomorrow'",
+    "{at} < 'tomorrow 10:00'::timestamptz",
+];
+
 /// Values of a row of `{t}`, which PostgreSQL accepts in an index.
 const VALUES: [&str; 9] = [
     "({n} + 1) * 2",
@@ -184,6 +192,9 @@ impl Maker {
             self.run(&format!("CREATE INDEX ON {{t}} (({value})) WHERE {condition}"));
             conditions.push(format!("({value}) IS NOT NULL AND ({condition})"));
         }
+        let relative = self.pick(&RELATIVE_CONDITIONS);
+        self.run(&format!("CREATE INDEX ON {{t}} (id) WHERE {relative}"));
+        self.run(&format!("ALTER TABLE {{t}} ADD CHECK ({relative})"));
         if !is_portable {
             let value = self.pick(&UNSTABLE_VALUES);
             self.run(&format!("CREATE INDEX ON {{t}} (({value}))"));
