@@ -13,5 +13,6 @@ pub mod tree;
 pub use binder::{
     Binder, BoundValue, Context, Declared, Definition, Precedence, Purpose, Referring,
     SystemTables, Variables, ViewBase, Violation, has_function, has_operator, is_collatable,
+    is_moment,
 };
 pub use internal::checked_tokens;

@@ -95,7 +95,7 @@ pub(super) fn call(
         (ARGUMENT_DEFAULT, Some(def)) => {
             let argument =
                 usize::try_from(args[1].int()? - 1).ok().and_then(|at| def.arguments.get(at));
-            argument.and_then(|argument| argument.default.as_ref()).map(|sql| shown.expression(sql))
+            argument.and_then(|argument| shown.argument_default(argument))
         }
         (_, Some(def)) if def.aggregate.is_some() => return Err(def.is_aggregate_error()),
         (_, Some(def)) => Some(shown.routine(def)),

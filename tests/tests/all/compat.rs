@@ -6,7 +6,10 @@ use std::process::Command;
 
 use quorate_tests::cluster::{self, Demo};
 use quorate_tests::permit;
+use quorate_tests::postgres::program;
 use quorate_tests::root;
+
+use crate::dumps::{dump, restore};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_every_released_format_opens_and_answers_as_before() {
@@ -34,6 +37,24 @@ async fn backups_of_the_formats_in_between_are_restored_and_answer_as_before() {
     for format in between {
         restores_and_answers(format).await;
     }
+}
+
+/// Release 0.13.0 stored `'now'` so that each use reads it. A new definition would read it once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dump_keeps_the_meaning_of_relative_times_of_earlier_releases() {
+    let _permit = permit::light().await;
+    let (Some(pg_dump), Some(psql)) = (program("pg_dump"), program("psql")) else {
+        assert!(std::env::var_os("CI").is_none(), "pg_dump and psql are missing");
+        return;
+    };
+    let format = root().join("tests/compat/format-45-relative");
+    let folder = unpacked(&format.join("data.tar.gz"));
+    let data = folder.path().join("data");
+    let data = data.to_str().expect("temporary folders have plain names");
+    let source = Demo::plain(&["--data-dir", data]).expect("it opens");
+    let target = Demo::plain(&["--nodes", "1"]).expect("the demo starts");
+    restore(&psql, target.url(), &dump(&pg_dump, source.url()));
+    answers(&format, target);
 }
 
 /// The formats that have a backup, oldest first.

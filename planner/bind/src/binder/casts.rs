@@ -41,7 +41,7 @@ fn is_digits(text: &str) -> bool {
 }
 
 /// Whether a literal is a date or a time whose value depends on when it is read.
-fn is_moment(text: &str, ty: PgType) -> bool {
+pub fn is_moment(text: &str, ty: PgType) -> bool {
     use PgType::{Date, Time, Timestamp, TimestampTz};
     matches!(ty, Date | Time | Timestamp | TimestampTz | PgType::Simple(Simple::TimeTz))
         && has_relative_word(text)

@@ -77,6 +77,7 @@ use std::sync::Arc;
 use access::{Access, Reader};
 pub use calls::has_function;
 pub(crate) use casts::has_moment;
+pub use casts::is_moment;
 pub use derivation::is_collatable;
 pub(crate) use inlining::Inputs;
 pub(crate) use items::{At, Source};

@@ -6,12 +6,15 @@ use std::collections::{BTreeSet, HashMap};
 use quorate_catalog::listed::operators::Cast;
 use quorate_catalog::routines::aggregates::SupportFunction;
 use quorate_catalog::{ColumnId, ObjectId, user_type_name};
+use quorate_functions::cast::string;
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
+use quorate_types::datetime::has_relative_word;
 use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, TableFactor};
 
 use super::Binder;
+use super::casts::is_moment;
 use super::expr::name_parts;
 use super::items::{At, Attribute, Item, Source};
 use crate::places::{
@@ -60,6 +63,8 @@ pub(crate) struct Notes {
     pub listed: HashMap<At, usize>,
     /// The constant that a literal became; `None` if it has no single meaning.
     pub literals: HashMap<At, Option<Expr>>,
+    /// The type of each literal such as `'now'` that is read at each use; `None` if it has several.
+    pub moments: HashMap<At, Option<PgType>>,
     /// The object that names a type.
     pub user_types: HashMap<At, ObjectId>,
     /// The routine that a name calls.
@@ -283,6 +288,13 @@ impl Binder<'_> {
         let Some(&Kind::Written(Offset(at))) = literal.args.first().map(|place| &place.kind) else {
             return;
         };
+        let text = literal.as_const().and_then(|text| string(text).ok()).unwrap_or_default();
+        if let Some(value) = value.filter(|_| has_relative_word(text)) {
+            let ty = Some(value.ty).filter(|ty| value.as_const().is_none() && is_moment(text, *ty));
+            self.note(|notes| {
+                notes.moments.entry(At(at)).or_insert(ty).take_if(|known| Some(*known) != ty);
+            });
+        }
         let value = value.filter(|value| value.as_const().is_some());
         self.note(|notes| {
             let known = notes.literals.entry(At(at)).or_insert_with(|| value.cloned());

@@ -11,6 +11,7 @@ mod bodies;
 mod casts;
 pub(crate) mod comparing;
 mod constants;
+mod moments;
 mod naming;
 mod operators;
 mod policies;

@@ -227,13 +227,22 @@ impl Resolver<'_> {
         }
     }
 
-    /// Qualifies the operators of a statement in the stored body of a routine.
-    pub fn operators_of_statement(&self, def: &RoutineDef, statement: &mut ast::Statement) {
-        let Ok(types) = self.types_of(def) else { return };
+    /// The notes for a statement in the stored body of a routine.
+    pub(super) fn notes_of_statement(
+        &self,
+        def: &RoutineDef,
+        statement: &ast::Statement,
+    ) -> Option<Notes> {
+        let types = self.types_of(def).ok()?;
         let inputs =
             Inputs { def, types: &types, collation: Default::default(), is_resolved: true };
         let resolver = Resolver { variables: Some(&inputs), ..*self };
-        if let Some((notes, _)) = resolver.later(|binder| binder.noted_statement(statement)) {
+        resolver.later(|binder| binder.noted_statement(statement)).map(|(notes, _)| notes)
+    }
+
+    /// Qualifies the operators of a statement in the stored body of a routine.
+    pub fn operators_of_statement(&self, def: &RoutineDef, statement: &mut ast::Statement) {
+        if let Some(notes) = self.notes_of_statement(def, statement) {
             self.qualify_operators(statement, &notes);
         }
     }

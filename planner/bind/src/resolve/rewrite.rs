@@ -131,7 +131,7 @@ fn first_select(body: &mut SetExpr, is_whole: bool) -> Option<&mut ast::Select> 
     }
 }
 
-fn order_of(order: &mut Option<ast::OrderBy>) -> Vec<&mut Expr> {
+pub(super) fn order_of(order: &mut Option<ast::OrderBy>) -> Vec<&mut Expr> {
     match order {
         Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(items), .. }) => {
             items.iter_mut().map(|item| &mut item.expr).collect()
@@ -141,7 +141,7 @@ fn order_of(order: &mut Option<ast::OrderBy>) -> Vec<&mut Expr> {
 }
 
 /// The items of `DISTINCT ON` and `GROUP BY`.
-fn keys_of<'s>(
+pub(super) fn keys_of<'s>(
     distinct: &'s mut Option<ast::Distinct>,
     group_by: &'s mut ast::GroupByExpr,
 ) -> Vec<&'s mut Expr> {

@@ -9,9 +9,11 @@ use quorate_catalog::routines::{
 use quorate_syntax::deparse::{self, name};
 use quorate_syntax::names::folded;
 use quorate_syntax::offsets::byte_at;
-use quorate_syntax::print::literal;
+use quorate_syntax::print::{ToSql, literal};
 use quorate_syntax::tokens::tokenize;
 use quorate_syntax::{tree, walk};
+use quorate_types::PgType;
+use quorate_types::datetime::has_relative_word;
 use sqlparser::ast::{Expr, SelectItem, SetExpr, Statement, Value};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -51,7 +53,16 @@ fn returned(statement: &Statement) -> Option<&Expr> {
 }
 
 impl Shown<'_> {
+    /// A statement of a body that has a literal such as `'now'`, in a form that is read alike.
+    fn with_moments(&self, def: &RoutineDef, sql: &str) -> Option<String> {
+        let mut statement = has_relative_word(sql).then(|| tree::query_or_write(sql).ok())??;
+        let has_any = self.with_resolver(|of| of.moments_of_statement(def, &mut statement));
+        has_any.then(|| statement.to_sql())
+    }
+
     fn localized(&self, def: &RoutineDef, sql: &str) -> Option<Statement> {
+        let spelled = self.with_moments(def, sql);
+        let sql = spelled.as_deref().unwrap_or(sql);
         let mut statement =
             tree::query_or_write(sql).ok().filter(|statement| !tree::writes(statement))?;
         self.with_operators(|resolver| resolver.operators_of_statement(def, &mut statement));
@@ -83,7 +94,7 @@ impl Shown<'_> {
             Some(Statement::Query(query)) => {
                 deparse::query(&query, self.brackets).trim_start().to_owned()
             }
-            _ => self.without_overloads(sql),
+            _ => self.without_overloads(self.with_moments(def, sql).as_deref().unwrap_or(sql)),
         };
         def.statements().into_iter().map(shown).collect()
     }
@@ -109,6 +120,12 @@ impl Shown<'_> {
         Some(format!("BEGIN ATOMIC\n{}END", String::from_iter(lines)))
     }
 
+    /// `pg_get_function_arg_default`
+    pub fn argument_default(&self, argument: &Argument) -> Option<String> {
+        let ty = argument.ty.values(self.catalog).ok().flatten().unwrap_or(PgType::Unknown);
+        Some(self.default(argument.default.as_ref()?, ty))
+    }
+
     fn argument(&self, def: &RoutineDef, argument: &Argument, with_default: bool) -> String {
         let mode = match argument.mode {
             Mode::In if def.kind == RoutineKind::Procedure => "IN ",
@@ -122,8 +139,8 @@ impl Shown<'_> {
             .as_ref()
             .map(|argument_name| name(argument_name) + " ")
             .unwrap_or_default();
-        let default = argument.default.as_ref().filter(|_| with_default);
-        let default = default.map(|sql| format!(" DEFAULT {}", self.expression(sql)));
+        let default = with_default.then(|| self.argument_default(argument)).flatten();
+        let default = default.map(|sql| format!(" DEFAULT {sql}"));
         let ty = argument.ty.sql(self.catalog, self.path);
         format!("{mode}{written}{ty}{}", default.unwrap_or_default())
     }

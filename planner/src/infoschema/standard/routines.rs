@@ -30,8 +30,7 @@ pub(in crate::infoschema) fn parameters(about: &About<'_>, out: &mut Relation) {
                 parameter_name: argument.name.as_ref(),
                 data_type: kind,
                 dtd_identifier: number,
-                parameter_default: argument.default.as_ref()
-                    .map(|sql| about.shown().expression(sql)),
+                parameter_default: about.shown().argument_default(argument),
             });
         }
     }
