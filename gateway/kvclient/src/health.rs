@@ -23,7 +23,7 @@ struct Suspect {
 /// The finding that a range has no majority.
 pub(super) struct NoMajority {
     expires_at: Duration,
-    /// When the oldest of the calls failed on which the finding rests.
+    /// The time of the oldest failure among the silent nodes.
     since: Duration,
     /// The names of the silent nodes.
     silent: String,
@@ -100,8 +100,8 @@ impl NodeHealth {
     }
 
     /// Returns the silent nodes if some range currently lacks a majority and the caller has waited
-    /// long enough to give up. Each node has failed during that wait: one that failed earlier may
-    /// be back.
+    /// long enough to give up. Only failures during that wait count, because a node that failed
+    /// earlier may be back.
     pub(super) fn missing_majority(&self, waited: Duration) -> Option<String> {
         if waited < MAJORITY_TIMEOUT {
             return None;

@@ -509,7 +509,7 @@ impl Sender {
         }
         let turn = usize::try_from(self.metrics.calls.load(Ordering::Relaxed)).unwrap_or(0);
         let chosen = *sure.get(turn.checked_rem(sure.len())?)?;
-        // Only the node that is called is probed. The others must stay available for that.
+        // A claim makes other requests avoid the node, so only the one that is called is claimed.
         self.health.claim_probe(chosen);
         Some(chosen)
     }

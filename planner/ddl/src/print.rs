@@ -189,6 +189,7 @@ impl<'a> Shown<'a> {
         let Some(all) = parsed else { return sql.to_owned() };
         let printed = |mut expr: Expr| {
             if has_relative_word(sql) {
+                // This role takes a value of any type and, unlike an index, one that can change.
                 let (table, role) = self.scope(Role::Expiry);
                 self.with_resolver(|of| of.moments_of_expression(&mut expr, table, &role));
             }

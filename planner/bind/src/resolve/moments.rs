@@ -80,7 +80,7 @@ impl VisitorMut for Moments<'_> {
 }
 
 impl Resolver<'_> {
-    /// Returns whether there were any.
+    /// Replaces the noted literals by casts from text. Returns whether there were any.
     fn spell_out(&self, tree: &mut impl VisitMut, notes: Notes) -> bool {
         let Notes { moments: types, listed, .. } = notes;
         let has_any = types.values().any(Option::is_some);
@@ -90,14 +90,14 @@ impl Resolver<'_> {
         has_any
     }
 
-    /// Spells out those of a stored expression.
+    /// Writes each literal such as `'now'` in a stored expression as a cast from text.
     pub fn moments_of_expression(&self, expr: &mut Expr, table: Option<&TableDef>, role: &Role) {
         if let Some((_, notes)) = self.later(|binder| binder.noted(expr, table, role)) {
             self.spell_out(expr, notes);
         }
     }
 
-    /// Spells out those of a statement in the stored body of a routine. Returns whether it had any.
+    /// Does the same in a statement of a routine's stored body. Returns whether it had any.
     pub fn moments_of_statement(&self, def: &RoutineDef, statement: &mut ast::Statement) -> bool {
         let notes = self.notes_of_statement(def, statement);
         notes.is_some_and(|notes| self.spell_out(statement, notes))

@@ -53,7 +53,7 @@ fn returned(statement: &Statement) -> Option<&Expr> {
 }
 
 impl Shown<'_> {
-    /// A statement of a body that has a literal such as `'now'`, in a form that is read alike.
+    /// A statement with its literals such as `'now'` as casts from text; `None` if it has none.
     fn with_moments(&self, def: &RoutineDef, sql: &str) -> Option<String> {
         let mut statement = has_relative_word(sql).then(|| tree::query_or_write(sql).ok())??;
         let has_any = self.with_resolver(|of| of.moments_of_statement(def, &mut statement));
