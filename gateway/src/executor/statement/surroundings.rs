@@ -13,6 +13,8 @@ use crate::executor::settings::in_use::InUse;
 pub(crate) struct Surroundings {
     values: Arc<SessionValues>,
     in_use: Arc<InUse>,
+    /// The values' access to sequences refuses to change them.
+    is_read_only: bool,
 }
 
 fn is_same<T: ?Sized, U>(known: Option<&Arc<T>>, current: &Arc<U>) -> bool {
@@ -33,7 +35,9 @@ impl Executor {
         let in_use = self.settings_in_use();
         self.in_use = Some(in_use.clone());
         let values = Arc::new(self.session_values(None, None)?);
-        self.surroundings = is_lasting.then(|| Surroundings { values: values.clone(), in_use });
+        let is_read_only = self.restrictions().read_only;
+        self.surroundings =
+            is_lasting.then(|| Surroundings { values: values.clone(), in_use, is_read_only });
         Ok(values)
     }
 
@@ -41,7 +45,8 @@ impl Executor {
     fn renewed_values(&mut self) -> Option<Arc<SessionValues>> {
         let (open, privileges) = (self.txn.open()?, self.privileges());
         let Privileges { catalog, role, .. } = &privileges;
-        let Surroundings { values: shared, in_use } = self.surroundings.as_mut()?;
+        let read_only = self.restrictions().read_only;
+        let Surroundings { values: shared, in_use, is_read_only } = self.surroundings.as_mut()?;
         let values = Arc::get_mut(shared)?;
         let known = &values.context;
         let given = self.client.session_user(&self.settings);
@@ -51,6 +56,7 @@ impl Executor {
             && known.user == privileges.current_name(&self.settings, given)
             && known.session_user == privileges.session_name(given)
             && known.restriction == self.restriction
+            && *is_read_only == read_only
             && is_same(values.deferred.as_ref(), &open.deferred)
             && is_same(values.notify.as_ref(), &open.notifications);
         holds.then_some(())?;
