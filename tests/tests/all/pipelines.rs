@@ -191,6 +191,24 @@ async fn a_pipeline_waits_for_a_writer_and_holds_its_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pipeline_outside_a_block_waits_for_the_writer_of_its_first_row() {
+    let _permit = permit::busy().await;
+    let (cluster, node) = cluster().await;
+    let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
+    let mut other = Client::connect(&cluster.url((node + 1) % 3), "").await;
+    for (row, level) in [(1, "'read committed'"), (3, "DEFAULT"), (5, "'serializable'")] {
+        client.run(&format!("SET default_transaction_isolation = {level}")).await;
+        other.run(&format!("BEGIN; UPDATE stock SET n = 100 WHERE id = {row}")).await;
+        client.send(&[(UPDATE, row, 1), (UPDATE, row + 1, 1)]).await;
+        other.until_somebody_waits().await;
+        other.run("COMMIT").await;
+        let answers = client.answers().await;
+        assert_eq!(answers.len(), 6, "{level}: {answers:?}");
+        assert!(answers[1].ends_with("101") && answers[4].ends_with("x011"), "{answers:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stronger_lock_keeps_its_place_in_the_order() {
     let _permit = permit::busy().await;
     let (cluster, node) = cluster().await;

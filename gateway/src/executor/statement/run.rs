@@ -159,15 +159,17 @@ impl Executor {
     /// An autocommit statement that cannot be retried after a conflict locks its rows from the
     /// start, and those that its transaction has already written. That includes one which may
     /// release an advisory lock. So does one with triggers or volatile routines: their statements
-    /// rely on those locks for what they read, and the commit does not check that.
+    /// rely on those locks for what they read, and the commit does not check that. The first
+    /// statement of a pipeline locks too, because the next one ends its chance of a retry.
     async fn lock_unless_repeatable(&self, plan: &Prepared) -> Result<(), SqlError> {
+        let stays_repeatable = self.situation.can_repeat && !self.situation.may_be_followed;
         let may_unlock = || {
             (plan.asks_for_advisory_locks() || plan.may_call_routines())
                 && self.advisory.holds_any()
         };
         match &self.txn.state {
             State::Implicit(open)
-                if (!self.situation.can_repeat || plan.can_nest() || may_unlock())
+                if (!stays_repeatable || plan.can_nest() || may_unlock())
                     && !open.txn.locks_before_writing() =>
             {
                 Box::pin(open.txn.lock_written()).await
