@@ -2,8 +2,9 @@
 
 use std::sync::OnceLock;
 
-use quorate_catalog::built_in::{self, PG_ATTRIBUTE, PG_CLASS, PG_TYPE, Row};
+use quorate_catalog::built_in::{self, PG_ATTRIBUTE, PG_CLASS, Row};
 use quorate_catalog::schemas::{INFORMATION_SCHEMA, PG_CATALOG, PG_CATALOG_OID};
+use quorate_catalog::types::listed::column_type;
 use quorate_types::PgType::{self, Bool, Byte, Int4, Int8, Name, Oid, RegClass, Text};
 use quorate_types::keyenc::Datum;
 use quorate_types::{Element, Simple};
@@ -83,16 +84,6 @@ pub(super) struct Layout {
     pub built_in: OnceLock<Vec<BuiltInRow>>,
 }
 
-/// The type that a column has here. Trees of expressions are their SQL texts.
-fn type_of(oid: u32) -> PgType {
-    let row = PG_TYPE.get(oid);
-    match row.map(|row| (row.text("typname"), row.number("typbasetype"))) {
-        Some(("anyarray", _)) => PgType::Array(Element::Text),
-        Some((_, base @ 1..)) => type_of(base),
-        _ => PgType::by_oid(oid).unwrap_or(Text),
-    }
-}
-
 fn zero(ty: PgType) -> Datum<'static> {
     let value = match ty {
         Bool => Value::from(false),
@@ -126,7 +117,7 @@ impl Layout {
                 class.extension().is_none() && class.namespace() != Some(PG_CATALOG_OID);
             let schema = if is_standard { INFORMATION_SCHEMA } else { PG_CATALOG };
             let column = |row: Row| {
-                (row.text("attname"), type_of(row.number("atttypid")), row.is("attnotnull"))
+                (row.text("attname"), column_type(row.number("atttypid")), row.is("attnotnull"))
             };
             Self::new(
                 (schema, class.text("relname")),

@@ -2,6 +2,7 @@
 
 use quorate_catalog::names::Names;
 use quorate_catalog::names::objects::Objects;
+use quorate_catalog::types::listed::{system_row_type, with_brackets};
 use quorate_catalog::{DomainUse, object_name, pg_type, type_oid, user_type_name};
 use quorate_functions::cast::{Context, allowed, keeps_value, string};
 use quorate_functions::resolve::common::common_type;
@@ -264,7 +265,16 @@ impl Binder<'_> {
         operand: &ast::Expr,
         target: &ast::DataType,
     ) -> SqlResult<Expr> {
-        let ty = self.data_type(target)?;
+        if let Some(array) = with_brackets(target, self.names()) {
+            self.note_array_name(target);
+            return self.explicit_cast(operand, &array);
+        }
+        let ty = match self.data_type(target) {
+            Err(_) if let Some(listed) = self.listed_type(target) => {
+                return self.cast_to_listed(operand, listed);
+            }
+            ty => ty?,
+        };
         self.note_row_table(target, ty);
         let mut value = self.expr_for(operand, ty)?;
         if quorate_syntax::standard_json::is_constructor(operand) {
@@ -296,7 +306,8 @@ impl Binder<'_> {
     fn row_type(&self, ty: &ast::DataType, names: Names<'_>) -> Option<SqlResult<PgType>> {
         match ty {
             ast::DataType::Custom(name, modifiers) if modifiers.is_empty() => {
-                Some(Ok(self.context.catalog.row_type(&object_name(name, names).ok()?)?.ty()))
+                let of_user = self.context.catalog.row_type(&object_name(name, names).ok()?);
+                Some(Ok(of_user.or_else(|| system_row_type(ty, names))?.ty()))
             }
             ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(inner, _)) => {
                 Some(self.row_type(inner, names)?.and_then(quorate_types::array::array_of))

@@ -32,6 +32,7 @@ mod inlining;
 mod insert;
 mod items;
 mod letter_case;
+mod listed_types;
 mod literals;
 mod locale;
 mod merge;

@@ -67,6 +67,8 @@ pub(crate) struct Notes {
     pub moments: HashMap<At, Option<PgType>>,
     /// The object that names a type.
     pub user_types: HashMap<At, ObjectId>,
+    /// The names of types that have the form `_t`.
+    pub array_names: Vec<At>,
     /// The routine that a name calls.
     pub routines: HashMap<At, ObjectId>,
     /// The operator of a user that an operation calls, by the places of its operands.
@@ -252,6 +254,12 @@ impl Binder<'_> {
                 }
             }
             _ => {}
+        }
+    }
+
+    pub(super) fn note_array_name(&mut self, ty: &ast::DataType) {
+        if let ast::DataType::Custom(name, _) = ty {
+            self.note(|notes| notes.array_names.push(at_name(name)));
         }
     }
 

@@ -28,6 +28,10 @@ pub(super) fn user_type(id: ObjectId, catalog: &CatalogSnapshot) -> Option<DataT
     Some(DataType::Custom(name_by_id(id, catalog)?, Vec::new()))
 }
 
+pub(super) fn array_of(element: DataType) -> DataType {
+    DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(element), None))
+}
+
 /// The name of an object, with its schema.
 pub(super) fn name_by_id(id: ObjectId, catalog: &CatalogSnapshot) -> Option<ast::ObjectName> {
     let name = catalog.name_by_id(id)?;
@@ -37,10 +41,7 @@ pub(super) fn name_by_id(id: ObjectId, catalog: &CatalogSnapshot) -> Option<ast:
 /// The name of a type; `None` for a row without one.
 pub(super) fn data_type(ty: PgType, catalog: &CatalogSnapshot) -> Option<DataType> {
     match element_of(ty) {
-        Some(element) if is_named(element) => {
-            let element = Box::new(data_type(element, catalog)?);
-            Some(DataType::Array(ArrayElemTypeDef::SquareBracket(element, None)))
-        }
+        Some(element) if is_named(element) => data_type(element, catalog).map(array_of),
         _ if is_named(ty) => user_type(ObjectId::of_oid(ty.oid())?, catalog),
         _ if quorate_types::RowType::in_type(element_of(ty).unwrap_or(ty)).is_some() => None,
         _ => Some(DataType::Custom(vec![Ident::new(ty.to_string())].into(), Vec::new())),

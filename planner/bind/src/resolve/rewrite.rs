@@ -316,7 +316,11 @@ impl<'r> Rewriter<'r> {
             DataType::Custom(name, _)
                 if let Some(id) = self.notes.user_types.get(&at_name(name)) =>
             {
-                constants::user_type(*id, self.catalog)
+                let element = constants::user_type(*id, self.catalog);
+                match self.notes.array_names.contains(&at_name(name)) {
+                    true => element.map(constants::array_of),
+                    false => element,
+                }
             }
             _ => {
                 let of_extension = || {

@@ -1,5 +1,6 @@
 //! Types that users make: enumerated types, domains, composite types and ranges.
 
+pub mod listed;
 pub(crate) mod parts;
 pub mod rows;
 pub(crate) mod syntax;

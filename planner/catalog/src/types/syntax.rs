@@ -15,6 +15,7 @@ use sqlparser::ast::{
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
+use super::listed::{row_of, stored_type, with_brackets};
 use super::written::NewType;
 use super::{cast_target, undefined_type};
 use crate::built_in;
@@ -132,6 +133,7 @@ pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
     let text = &*names.spelled(text);
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
     let written = parser.parse_data_type().map_err(parser_error)?;
+    let written = with_brackets(&written, names).unwrap_or(written);
     let named = named_oids(&written, names).filter(|_| parser.peek_token().token == Token::EOF);
     named.map_or_else(|| type_named(text, names).map(|ty| ty.oid()), |(oid, _)| Ok(oid))
 }
@@ -152,6 +154,7 @@ fn named_oids(ty: &DataType, names: Names<'_>) -> Option<(u32, u32)> {
     let schema = if is_plain { PG_CATALOG } else { full.schema() };
     if let Some(row) = built_in::type_named(schema, full.local())
         .filter(|_| !is_built_in_type(full.local()) || user_type_name(name, names).is_none())
+        .or_else(|| row_of(ty, names))
     {
         return Some((row.oid(), row.number("typarray")));
     }
@@ -206,11 +209,12 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     if KNOWN.contains(&last.as_str()) {
         return Err(SqlError::unsupported(format_args!("the type {last}")));
     }
-    let name = object_name(name, names)?;
-    let is_row = is_row(&name);
-    match cast_target(&name, names) {
+    let full = object_name(name, names)?;
+    let is_row = is_row(&full);
+    match cast_target(&full, names) {
         Some(found) if modifiers.is_empty() => Ok(found),
         _ if is_row == Some(true) => Err(SqlError::unsupported("the type of a table's rows")),
+        _ if modifiers.is_empty() => stored_type(name, names).unwrap_or_else(|| Err(undefined())),
         _ => Err(undefined()),
     }
 }
@@ -236,6 +240,9 @@ fn length(length: &Option<CharacterLength>) -> SqlResult<Vec<i64>> {
 
 /// A type as a definition names it.
 pub fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
+    if let Some(array) = with_brackets(ty, names) {
+        return new_type(&array, names);
+    }
     let name_of = |ty: &DataType| match ty {
         DataType::Custom(name, modifiers) if modifiers.is_empty() => object_name(name, names).ok(),
         _ => None,
