@@ -1,5 +1,6 @@
 //! Converts errors between the gateway and ranges into errors for clients. One table maps every
-//! kind of [`pb::RangeError`] to its SQLSTATE.
+//! kind of [`pb::RangeError`] to its SQLSTATE. Keys and the statements of other sessions enter a
+//! detail only as quotes, which stay hidden until the session has checked the rights of its role.
 
 use std::time::Duration;
 
@@ -7,7 +8,9 @@ use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::clock::{ClockError, NodeClock, Standing};
+use quorate_txn::keys::advisory_lock;
 use quorate_types::error::{Cause, SqlError, SqlState};
+use quorate_types::quotes::{Detail, Secret};
 
 use super::KvClient;
 use super::locks::CutOff;
@@ -37,30 +40,42 @@ pub enum Stuck {
     Fixed,
 }
 
+/// Names a key. `pg_locks` shows every role the keys of advisory locks and table locks.
+fn quoted_key(kv: &KvClient, key: &[u8]) -> Detail {
+    let substitute = match kv.describe(key) {
+        _ if advisory_lock(key).is_some() => return kv.name(key).into(),
+        Some(names) => format!("A key of table \"{}\"", names.table),
+        None => String::from("A key"),
+    };
+    Detail::quote(Secret::Key(key.to_vec()), kv.name(key), substitute)
+}
+
+/// The statement of another session, after an introduction.
+fn quoted_statement(introduction: &str, who: &pb::LockOwner) -> Detail {
+    let quote = format!("{introduction}: {}", String::from_utf8_lossy(&who.statement));
+    Detail::quote(Secret::StatementOf(who.role), quote, String::new())
+}
+
 /// Describes the reason for an error's detail.
-fn describe_change(kv: &KvClient, change: &Change) -> String {
-    let row = kv.name(&change.key);
+fn describe_change(kv: &KvClient, change: &Change) -> Detail {
+    let changed = quoted_key(kv, &change.key) + " was changed";
     match &change.writer {
         Some(writer) => {
-            let session = session(writer);
-            let wrote = String::from_utf8_lossy(&writer.statement);
-            format!("{row} was changed by {session}, whose last write was: {wrote}")
+            changed + " by " + session(writer) + quoted_statement(", whose last write was", writer)
         }
-        None => format!("{row} was changed"),
+        None => changed,
     }
 }
 
-fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
+fn stuck_because(kv: &KvClient, stuck: &Stuck) -> Detail {
     match stuck {
         Stuck::Changed(change) => {
-            format!(
-                "what it had read before is not the same any more, {}",
-                describe_change(kv, change)
-            )
+            Detail::from("what it had read before is not the same any more, ")
+                + describe_change(kv, change)
         }
-        Stuck::Shared => String::from("several nodes read at its timestamp"),
-        Stuck::Fixed => String::from("its snapshot has been shown or exported"),
-        Stuck::TooOften => String::from("its read timestamp was moved too often"),
+        Stuck::Shared => "several nodes read at its timestamp".into(),
+        Stuck::Fixed => "its snapshot has been shown or exported".into(),
+        Stuck::TooOften => "its read timestamp was moved too often".into(),
     }
 }
 
@@ -70,7 +85,7 @@ pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
     let event = describe_change(kv, event);
     let why = stuck_because(kv, stuck);
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-        .with_detail(format!("{event}. The transaction cannot read at a later time: {why}."))
+        .with_quotes(event + ". The transaction cannot read at a later time: " + why + ".")
         .with_hint(
             "The transaction might succeed if retried. A READ ONLY block does not fail in this \
              way, and no block does after SET quorate.certain_snapshots = on.",
@@ -111,9 +126,9 @@ pub fn clock_was_off() -> SqlError {
         .with_hint("The transaction might succeed if retried.")
 }
 
-fn lock_lost(detail: String) -> SqlError {
+fn lock_lost(detail: Detail) -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access: a lock was lost")
-        .with_detail(detail)
+        .with_quotes(detail)
         .with_hint("The transaction might succeed if retried.")
 }
 
@@ -130,13 +145,13 @@ pub fn conflict(kv: &KvClient, key: &[u8]) -> SqlError {
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "another node has taken over this task",
         ),
-        Some(names) => names.conflict(),
+        Some(names) => names.conflict().with_quotes(quoted_key(kv, key) + "."),
         None => SqlError::new(
             SqlState::SERIALIZATION_FAILURE,
             "could not serialize access due to concurrent update",
         )
         .caused_by(Cause::ConcurrentChange)
-        .with_detail(format!("{}.", kv.name(key))),
+        .with_quotes(quoted_key(kv, key) + "."),
     }
 }
 
@@ -179,21 +194,15 @@ fn session(who: &pb::LockOwner) -> String {
 }
 
 /// Describes the holder of a lock, or a waiter.
-fn describe_owner(who: &pb::LockOwner) -> String {
-    // Where roles are enforced, the values in another session's statement must stay hidden.
-    let statement = String::from_utf8_lossy(&who.statement);
-    let statement = match quorate_proto::tls::node_certs() {
-        Some(_) => quorate_syntax::fingerprint::without_values(&statement),
-        None => statement.into_owned(),
-    };
-    format!("{} with: {statement}", session(who))
+fn describe_owner(who: &pb::LockOwner) -> Detail {
+    Detail::from(session(who)) + quoted_statement(" with", who)
 }
 
-fn people(who: &[pb::LockOwner]) -> String {
-    let shown: Vec<String> = who.iter().take(3).map(describe_owner).collect();
-    match who.len().saturating_sub(shown.len()) {
-        0 => shown.join("; "),
-        more => format!("{}; and {more} more", shown.join("; ")),
+fn people(who: &[pb::LockOwner]) -> Detail {
+    let shown = Detail::joined(who.iter().take(3).map(describe_owner), "; ");
+    match who.len().saturating_sub(3) {
+        0 => shown,
+        more => shown + format!("; and {more} more"),
     }
 }
 
@@ -209,11 +218,12 @@ pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -
     };
     let waited = waited.map_or(String::new(), |waited| format!(" after {} ms", waited.as_millis()));
     let blockers = match busy.blockers.is_empty() {
-        true => String::from("a transaction that commits or is prepared"),
+        true => Detail::from("a transaction that commits or is prepared"),
         false => people(&busy.blockers),
     };
-    let detail = format!("{} is held or queued for{waited} by {blockers}.", kv.name(&busy.key));
-    let error = SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message).with_detail(detail);
+    let held = quoted_key(kv, &busy.key) + format!(" is held or queued for{waited} by ");
+    let error =
+        SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message).with_quotes(held + blockers + ".");
     match names {
         Some(names) => error.on_table(&names.table),
         None => error,
@@ -221,31 +231,28 @@ pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -
 }
 
 /// Adds to an error that a prepared transaction holds something.
-pub(crate) fn with_prepared(error: SqlError, what: &str, name: &str) -> SqlError {
+pub(crate) fn with_prepared(error: SqlError, what: Detail, name: &str) -> SqlError {
     error
-        .with_detail(format!("{what} is held by the prepared transaction \"{name}\"."))
+        .with_quotes(what + format!(" is held by the prepared transaction \"{name}\"."))
         .with_hint("See pg_prepared_xacts. COMMIT PREPARED or ROLLBACK PREPARED ends it.")
 }
 
 /// The same for a lock on a key, if a prepared transaction has it.
 pub(crate) fn held_by_prepared(kv: &KvClient, error: SqlError, lock: &pb::Locked) -> SqlError {
     match super::prepared::names::holder_of(lock) {
-        Some(name) => with_prepared(error, &kv.name(&lock.key), &name),
+        Some(name) => with_prepared(error, quoted_key(kv, &lock.key), &name),
         None => error,
     }
 }
 
 /// Adds to the error of an interrupted statement the lock it was waiting for.
 pub fn waited_for(kv: &KvClient, error: SqlError, wait: &CutOff) -> SqlError {
-    let row = kv.name(&wait.key);
+    let row = quoted_key(kv, &wait.key);
     let ms = wait.waited.as_millis();
-    let error = match wait.blockers.as_slice() {
-        [] => error.with_detail(format!("It waited for {ms} ms. {row} was to be locked.")),
-        who => {
-            let who = people(who);
-            error.with_detail(format!("{row} is held or queued for after {ms} ms by {who}."))
-        }
-    };
+    let error = error.with_quotes(match wait.blockers.as_slice() {
+        [] => Detail::from(format!("It waited for {ms} ms. ")) + row + " was to be locked.",
+        who => row + format!(" is held or queued for after {ms} ms by ") + people(who) + ".",
+    });
     match kv.describe(&wait.key) {
         Some(names) => error.on_table(&names.table),
         None => error,
@@ -256,24 +263,22 @@ pub fn waited_for(kv: &KvClient, error: SqlError, wait: &CutOff) -> SqlError {
 pub fn deadlock(kv: &KvClient, cycle: &[pb::RowLock]) -> SqlError {
     let line = |lock: &pb::RowLock| {
         let waiter = lock.owner.as_ref().map(describe_owner).unwrap_or_default();
-        let row = kv.name(&lock.key);
-        format!("{waiter} waits since {} ms for {row}.", lock.age_ms)
+        waiter + format!(" waits since {} ms for ", lock.age_ms) + quoted_key(kv, &lock.key) + "."
     };
-    let lines: Vec<String> = cycle.iter().map(line).collect();
     SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
-        .with_detail(lines.join("\n"))
+        .with_quotes(Detail::joined(cycle.iter().map(line), "\n"))
         .with_hint("Each waits for the next, the last for the first. Run the transaction again.")
 }
 
 /// `40001` for a row that changed while the transaction waited for its lock.
 pub fn overtaken(kv: &KvClient, row: &Change, waited: Duration, stuck: Option<&Stuck>) -> SqlError {
-    let why = stuck.map_or(String::new(), |stuck| {
-        let why = stuck_because(kv, stuck);
-        format!(" The transaction cannot go on at a later time: {why}.")
+    let why = stuck.map_or(Detail::default(), |stuck| {
+        Detail::from(" The transaction cannot go on at a later time: ")
+            + stuck_because(kv, stuck)
+            + "."
     });
-    let changed = describe_change(kv, row);
-    let ms = waited.as_millis();
-    conflict(kv, &row.key).with_detail(format!("{changed}. Its lock was got after {ms} ms.{why}"))
+    let got = format!(". Its lock was got after {} ms.", waited.as_millis());
+    conflict(kv, &row.key).with_quotes(describe_change(kv, row) + got + why)
 }
 
 /// `23505` found at commit.
@@ -303,7 +308,7 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
     match &error.kind {
         Some(Kind::Conflict(c)) if c.writer.is_some() && !is_lease_key(&c.key) => {
             let change = Change { key: c.key.clone(), writer: c.writer.clone() };
-            conflict(kv, &c.key).with_detail(format!("{}.", describe_change(kv, &change)))
+            conflict(kv, &c.key).with_quotes(describe_change(kv, &change) + ".")
         }
         Some(Kind::Conflict(c)) => conflict(kv, &c.key),
         Some(Kind::AlreadyExists(e)) => already_exists(kv, &e.key),
@@ -313,13 +318,11 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
         }
         Some(Kind::Locked(l)) => held_by_prepared(kv, conflict(kv, &l.key), l),
         Some(Kind::Busy(busy)) if busy.blockers.is_empty() => {
-            lock_lost(format!("{} is no longer locked by this session.", kv.name(&busy.key)))
+            lock_lost(quoted_key(kv, &busy.key) + " is no longer locked by this session.")
         }
         Some(Kind::Busy(busy)) => {
-            let row = kv.name(&busy.key);
-            let who = people(&busy.blockers);
-            let detail = format!("{row} is held or queued for by {who}.");
-            conflict(kv, &busy.key).with_detail(detail)
+            let held = quoted_key(kv, &busy.key) + " is held or queued for by ";
+            conflict(kv, &busy.key).with_quotes(held + people(&busy.blockers) + ".")
         }
         Some(Kind::Refused(_)) => SqlError::new(
             SqlState::SERIALIZATION_FAILURE,

@@ -169,6 +169,7 @@ pub struct KvClient {
     /// Reads at followers.
     pub followers: followers::Followers,
     storages: past::Storages,
+    redacted_texts: statement_info::RedactedTexts,
     /// The releases of row locks that are in flight.
     pub releases: Arc<releases::Releases>,
     /// Commits that a client waits for.
@@ -204,6 +205,7 @@ impl KvClient {
             copies: copies::Copies::default(),
             followers: followers::Followers::default(),
             storages: past::Storages::default(),
+            redacted_texts: statement_info::RedactedTexts::default(),
             releases: Arc::default(),
             commits_waited_for: TaskTracker::new(),
             left_over: TaskTracker::new(),
@@ -239,7 +241,7 @@ impl KvClient {
         self.sql.describe(key)
     }
 
-    /// Formats a key for a DETAIL line.
+    /// Formats a key with its values, for a reader that may see them.
     pub fn name(&self, key: &[u8]) -> String {
         if let Some(token) = tokens::token_of(key) {
             return format!("Commit token \"{token}\"");

@@ -100,7 +100,8 @@ async fn who_cannot_read_at_a_later_time_is_told_what_was_changed_and_by_whom() 
     write_locked(&kv, "b", "UPDATE the one").await;
     txn.get(vec![Bytes::from("a")]).await.unwrap();
     write_locked(&kv, "a", "UPDATE the other").await;
-    let detail = txn.get(vec![Bytes::from("b")]).await.unwrap_err().detail.clone().unwrap();
+    let error = txn.get(vec![Bytes::from("b")]).await.unwrap_err();
+    let detail = error.reveal(|_| true).detail.clone().unwrap();
     for part in ["(k)=(b)", "UPDATE the one", "(k)=(a)", "UPDATE the other"] {
         assert!(detail.contains(part), "{part}: {detail}");
     }
@@ -118,7 +119,7 @@ async fn who_was_overtaken_before_its_lock_is_told_by_whom_and_how_long_it_waite
     write_locked(&kv, "b", "UPDATE the other").await;
     let error = second.lock(vec![Bytes::from("b")], for_update()).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
-    let detail = error.detail.clone().unwrap();
+    let detail = error.reveal(|_| true).detail.clone().unwrap();
     for part in ["(k)=(b)", "UPDATE the other", " ms", "(k)=(a)", "UPDATE the one"] {
         assert!(detail.contains(part), "{part}: {detail}");
     }

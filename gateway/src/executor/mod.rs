@@ -33,6 +33,7 @@ mod recorder;
 mod replication;
 mod reporting;
 mod rows;
+mod secrets;
 mod settings;
 mod statement;
 mod temporary;
@@ -221,6 +222,7 @@ impl Executor {
         let database_id = home.as_deref().map(|name| whole.database_id(Some(name)));
         let mut executor = Self::with_settings(gateway, hello.user, home, settings);
         executor.txn.database_id = database_id;
+        executor.txn.login = executor.client.role.unwrap_or_default();
         let usage = executor.gateway.planner().statistics().usage();
         executor.recorder.database = Some(usage.of(database_id.unwrap_or_default()));
         left_out.iter().for_each(|why| executor.notices.note(why));

@@ -340,8 +340,14 @@ impl Privileges {
         self.check(|catalog, role| privileges::check_schema(catalog, role, name))
     }
 
-    /// Returns an error without the row values that the role may not read.
+    /// Returns an error with only the row values and the statements that the role may read.
     pub fn redact(&self, error: &SqlError) -> SqlError {
+        if error.quotes.is_some() {
+            let catalogs = || std::iter::once(&self.catalog).chain(&self.newer);
+            return error.clone().reveal(|secret| {
+                catalogs().all(|catalog| super::secrets::may_see(catalog, self.role, secret))
+            });
+        }
         let catalog = &self.catalog;
         let role = self.role;
         let mut redacted = error.clone();

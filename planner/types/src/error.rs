@@ -8,6 +8,7 @@ use std::ops::{Deref, DerefMut};
 use arrow::error::ArrowError;
 
 use crate::names::QualifiedName;
+use crate::quotes::Detail;
 
 /// A result whose error is sent to the client.
 pub type SqlResult<T> = Result<T, SqlError>;
@@ -253,6 +254,8 @@ pub struct ErrorFields {
     pub message: String,
     /// More about this case.
     pub detail: Option<String>,
+    /// The same with the quotes that not every role may see. They are not sent to other nodes.
+    pub quotes: Option<Detail>,
     /// What to do about it.
     pub hint: Option<String>,
     /// Where in the statement: a character, counted from 1.
@@ -289,6 +292,7 @@ impl SqlError {
             sqlstate,
             message: message.into(),
             detail: None,
+            quotes: None,
             hint: None,
             position: None,
             schema: None,
@@ -350,6 +354,7 @@ impl SqlError {
     #[must_use]
     pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
         self.detail = Some(detail.into());
+        self.quotes = None;
         self
     }
 

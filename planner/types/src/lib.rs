@@ -67,6 +67,7 @@ pub mod order;
 pub mod pattern;
 pub mod powers;
 pub mod pseudo;
+pub mod quotes;
 pub mod recode;
 pub mod relations;
 pub mod rounded;

@@ -108,7 +108,7 @@ async fn who_lost_is_told_the_row_and_against_whom() {
     one.batch_execute("BEGIN; UPDATE t SET v = 11 WHERE id = 1").await.expect("locked");
     other.batch_execute("SET statement_timeout = '3s'").await.expect("set");
     let error = refused(&other, "UPDATE t SET v = 12 WHERE id = 1").await;
-    assert_told(&error, "57014", &[row, "\"one\" of node 1", "SET v = 11", " ms"]);
+    assert_told(&error, "57014", &[row, "\"one\" of node 1", "SET v = $1 WHERE", " ms"]);
     one.batch_execute("ROLLBACK").await.expect("over");
     other.batch_execute("RESET statement_timeout").await.expect("set");
 
@@ -117,7 +117,7 @@ async fn who_lost_is_told_the_row_and_against_whom() {
     one.batch_execute("BEGIN; SELECT * FROM t").await.expect("read");
     other.batch_execute("UPDATE t SET v = 21 WHERE id = 1").await.expect("written");
     let error = refused(&one, "UPDATE t SET v = 22 WHERE id = 1").await;
-    assert_told(&error, "40001", &[row, "\"other\" of node 2", "SET v = 21"]);
+    assert_told(&error, "40001", &[row, "\"other\" of node 2", "SET v = $1 WHERE"]);
     one.batch_execute("ROLLBACK").await.expect("over");
 
     // The error names the statement that wrote the row, not the one that locked it.
@@ -150,7 +150,7 @@ async fn who_waits_is_told_for_what_and_others_can_see_it() {
     let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
     let onlooker = session(&urls, 2, "onlooker").await;
     let row = "Key (id)=(1) of table \"t\"";
-    let holder = ["\"one\" of node 1", "SET v = 11", " ms"];
+    let holder = ["\"one\" of node 1", "SET v = $1 WHERE", " ms"];
 
     one.batch_execute("BEGIN; UPDATE t SET v = 11 WHERE id = 1").await.expect("locked");
     let nowait = refused(&other, "SELECT * FROM t WHERE id = 1 FOR UPDATE NOWAIT").await;
@@ -173,7 +173,7 @@ async fn who_waits_is_told_for_what_and_others_can_see_it() {
     };
     let columns =
         ["table", "key", "mode", "application", "statement", "node"].map(|c| of("held").get(c));
-    let text = "UPDATE t SET v = 11 WHERE id = 1";
+    let text = "UPDATE t SET v = $1 WHERE id = $2";
     let told = ["t", "(id)=(1)", "FOR NO KEY UPDATE", "one", text, "1"].map(Some);
     assert_eq!(columns, told);
     assert_eq!(of("held").get("blocked_by"), Some(""));

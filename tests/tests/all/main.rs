@@ -15,6 +15,7 @@ mod clocks;
 mod column_cache;
 mod compare;
 mod compat;
+mod conflict_details;
 mod conformity;
 mod consistency;
 mod console;

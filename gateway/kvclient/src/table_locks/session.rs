@@ -363,7 +363,7 @@ impl TableLocks {
 
     fn with_prepared(&self, error: SqlError) -> SqlError {
         let Some((table, name)) = self.held_up.lock().take() else { return error };
-        errors::with_prepared(error, &self.owner.kv.name(&row_of_table(table)), &name)
+        errors::with_prepared(error, self.owner.kv.name(&row_of_table(table)).into(), &name)
     }
 
     /// A reading of the clock since which no other transaction has written a table.

@@ -103,6 +103,8 @@ async fn a_write_over_a_newer_version_is_40001_with_table_and_key() {
     let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
     assert_eq!(error.table.as_deref(), Some("t"));
+    assert!(!error.detail.as_ref().unwrap().contains("(k)=(a)"), "{error:?}");
+    let error = error.reveal(|_| true);
     assert!(error.detail.as_ref().unwrap().contains("(k)=(a)"), "{error:?}");
     assert_eq!(read(&kv, "a").await, Some(Bytes::from("theirs")));
 }
@@ -132,6 +134,7 @@ async fn a_row_inserted_since_its_absence_was_read_is_40001() {
     write(&kv, &["row1"], "theirs").await.unwrap();
     let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
+    let error = error.reveal(|_| true);
     assert!(error.detail.as_ref().unwrap().contains("(k)=(row1)"), "{error:?}");
 }
 

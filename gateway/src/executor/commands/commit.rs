@@ -281,7 +281,8 @@ impl Executor {
         if ingests && committed.is_err() {
             self.gateway.schema.suspect_leak();
         }
-        committed
+        // An error is sent after the transaction has ended, and with it `SET LOCAL ROLE`.
+        committed.map_err(|error| self.privileges().redact(&error))
     }
 
     /// `ingests`: the rows of new storage are ingested ahead of the commit (rule I5).

@@ -46,7 +46,8 @@ impl Executor {
         };
         let before = (self.recorder.now(), open.txn.costs());
         let result = match checked {
-            Ok(()) => self.promise(&open, name).await,
+            // An error is sent after the transaction has ended, and with it `SET LOCAL ROLE`.
+            Ok(()) => self.promise(&open, name).await.map_err(|why| self.privileges().redact(&why)),
             Err(error) => Err(error),
         };
         self.recorder.commit(before, &open.txn, &result.clone().map(|()| Committed::InRanges));

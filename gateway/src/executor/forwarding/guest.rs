@@ -51,6 +51,7 @@ impl Executor {
         let mut guest = Self::with_settings(gateway, session.user, home, settings);
         (guest.client.role, guest.guest) = (session.role.map(ObjectId), Some(Arc::default()));
         guest.txn.database_id = session.database_id.map(ObjectId);
+        guest.txn.login = guest.client.role.unwrap_or_default();
         Ok(guest)
     }
 
@@ -103,6 +104,8 @@ impl Executor {
             SqlState::QUERY_CANCELED | SqlState::ADMIN_SHUTDOWN => Ok(ended(Remote::Unsuited)),
             SqlState::STATEMENT_COMPLETION_UNKNOWN => Ok(ended(Remote::Unknown)),
             _ if is_final(&error) => {
+                // Hidden quotes are not sent.
+                let error = self.privileges().redact(&error);
                 Ok(pb::StatementResponse { error: Some(messages::error(error)), ..effects })
             }
             _ => Err(error),

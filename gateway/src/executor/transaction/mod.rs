@@ -63,6 +63,8 @@ pub(crate) struct Transaction {
     home: DatabaseName,
     /// The id that `home` had at the login, unless it is the first database.
     pub(super) database_id: Option<ObjectId>,
+    /// The role that the session logged in as. It decides who sees its statements in errors.
+    pub(super) login: ObjectId,
     advisory: Arc<Advisory>,
     /// The table locks. Those that are taken while a statement is prepared precede its transaction.
     pub(super) locks: Arc<TableLocks>,
@@ -98,6 +100,7 @@ impl Transaction {
             locks: TableLocks::new(gateway.kv(), advisory.session(), None),
             home,
             database_id: None,
+            login: ObjectId::default(),
             advisory,
             state: State::Idle,
             spare: None,
@@ -260,6 +263,7 @@ impl Transaction {
     ) -> StatementInfo {
         StatementInfo {
             application: settings.cached().application_name.clone(),
+            role: self.login,
             statement: text.clone(),
             lock_timeout: settings.cached().lock_timeout,
             session: self.advisory.session(),
