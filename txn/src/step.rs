@@ -140,6 +140,7 @@ pub enum GatewayResult {
 
 /// What the driver is to do.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a step returns a few, which are run at once")]
 pub enum Action {
     /// Group these by range.
     Route {

@@ -24,6 +24,7 @@ use crate::runtime;
 
 /// Why a request was not answered.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "most failures are errors of a range")]
 pub enum Failure {
     /// The range answered with an error that the sender cannot handle.
     Range(pb::RangeError),
