@@ -228,6 +228,32 @@ async fn commit_after_escalation(
     kv.clone().commit(txn.intent().unwrap()).await.err().map(|error| error.sqlstate)
 }
 
+/// Rule W7. The row gets a stronger mode by joining a span that has begun after the loss.
+#[tokio::test]
+async fn a_later_span_does_not_hide_the_loss_of_a_single_lock() {
+    for is_lost in [false, true] {
+        let (node, kv) = cluster();
+        let prefix = quorate_txn::keys::index_prefix(7, 1);
+        let row = |number: usize| Bytes::from([&prefix[..], &number.to_be_bytes()[..]].concat());
+        let txn = Txn::begin(kv.clone(), true);
+        txn.follow_grants(&std::sync::Arc::default());
+        let txn = txn.statement(StatementInfo::default());
+        let of_write = RowLock::of_write(LockStrength::Update);
+        let guard = RowLock::of_query(LockStrength::Share, LockWait::NoWait);
+        txn.lock(vec![row(0)], guard).await.unwrap();
+        txn.lock((1..ROWS_LOCKED_MAX).map(row).collect(), of_write).await.unwrap();
+        if is_lost {
+            node.lose_row_locks();
+        }
+        txn.lock(vec![row(ROWS_LOCKED_MAX)], of_write).await.unwrap();
+        txn.lock(vec![row(0)], of_write).await.unwrap();
+        txn.write(WriteOp::put("a", "1")).unwrap();
+        let error = kv.clone().commit(txn.intent().unwrap()).await.err();
+        let expected = is_lost.then_some(SqlState::SERIALIZATION_FAILURE);
+        assert_eq!(error.map(|error| error.sqlstate), expected);
+    }
+}
+
 /// Rule W7
 #[tokio::test]
 async fn a_commit_notices_the_loss_of_an_escalated_lock() {

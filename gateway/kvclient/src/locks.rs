@@ -114,7 +114,7 @@ pub struct Owner {
 #[derive(Debug, Default)]
 struct State {
     held: BTreeMap<Bytes, LockStrength>,
-    /// For those that may have become stronger: the number of the last request before that.
+    /// For those that may have become stronger, or part of a span: the last request before that.
     strengthened: BTreeMap<Bytes, u64>,
     /// What is known of the advisory locks among them.
     grants: BTreeMap<Bytes, confirm::Grant>,
@@ -601,7 +601,10 @@ impl Locks {
             let mut state = self.owner.state.lock();
             let escalates = state.held.len() >= ROWS_LOCKED_MAX
                 && keys.iter().all(|key| table_and_index(key).is_some());
-            keys.iter().filter(|_| escalates).for_each(|key| state.widen(key));
+            if escalates {
+                state.note_escalation();
+                keys.iter().for_each(|key| state.widen(key));
+            }
             state.asked.clone_from(&keys);
             state.waits_since = (wanted.wait == LockWait::Block).then_some(since);
             (state.waits_for, state.cut_off) = (None, None);

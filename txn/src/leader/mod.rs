@@ -82,8 +82,9 @@ enum Phase {
     GaveUp,
 }
 
-/// The approximate byte limit of the row locks that are handed to the next leader.
-const ROW_LOCKS_BYTES_MAX: usize = 256 << 10;
+/// The approximate byte limit of the row locks that are handed to the next leader. It has room for
+/// about 200,000 single rows, or a million hashes.
+const ROW_LOCKS_BYTES_MAX: usize = 8 << 20;
 
 /// The leader's memory of one range and term. See the module for its invariants.
 #[derive(Debug)]

@@ -4,11 +4,12 @@
 //! make contenders wait for their turn, as in PostgreSQL.
 //!
 //! # Invariants
-//! * *No two holders of a row conflict.*
+//! * *No two holders of a row conflict*, whether they hold it as a row or in a span with hashes.
+//! * *A span without hashes grants nothing.* It blocks other owners from all its keys until it ends.
 //! * *No request overtakes*: a request is granted ahead of the queue only if its owner already
 //!   holds the row. Otherwise owners that take turns sharing a row would starve an exclusive
 //!   request.
-//! * The first in a queue conflicts with a holder; rows without holders are not kept.
+//! * The first in a queue conflicts with a holder or a span; rows without claims are not kept.
 //! * An owner's requests are numbered; giving up takes back what was asked for before it, never
 //!   what was asked for later: it may have been on its way for long.
 //! * An owner is known exactly while it holds a row or a span, or queues for a row.
@@ -60,7 +61,7 @@ impl Row {
         self.holders.iter().find(|claim| claim.owner == owner).map(|claim| claim.mode)
     }
 
-    /// The other owners that hold the row in a conflicting mode.
+    /// The other owners that hold the row in a conflicting mode, apart from their spans.
     fn against(&self, owner: TxnId, mode: Mode) -> impl Iterator<Item = TxnId> + '_ {
         let others = self.holders.iter().filter(move |claim| claim.owner != owner);
         others.filter(move |claim| claim.mode.conflicts(mode)).map(|claim| claim.owner)
@@ -77,9 +78,9 @@ impl Row {
     }
 
     /// Grants from the front of the queue what can be.
-    fn promote(&mut self, now: Duration, woken: &mut Vec<TxnId>) {
-        while let Some(first) = self.queue.front().copied() {
-            if self.against(first.owner, first.mode).next().is_some() {
+    fn promote(&mut self, key: &[u8], spans: &SpanLocks, now: Duration, woken: &mut Vec<TxnId>) {
+        while let Some(first @ Claim { owner, mode, .. }) = self.queue.front().copied() {
+            if self.against(owner, mode).chain(spans.against(key, owner, mode)).next().is_some() {
                 return;
             }
             self.queue.pop_front();
@@ -147,8 +148,9 @@ impl RowLocks {
         if Bug::RowLocksForgotten.is_injected() {
             return Asked::Held;
         }
-        self.deescalate(key, id, mode, now);
-        if let Entry::Vacant(free) = self.rows.entry(key.clone()) {
+        if self.spans.against(key, id, mode).next().is_none()
+            && let Entry::Vacant(free) = self.rows.entry(key.clone())
+        {
             let holders = vec![Claim::new(id, mode, now, sequence)];
             free.insert(Row { holders, queue: VecDeque::new() });
             self.note_claim(key, (id, who), now);
@@ -169,11 +171,11 @@ impl RowLocks {
                 row.hold(claim);
                 // The owner may have queued for a stronger mode before.
                 row.queue.retain(|waiting| waiting.owner != id);
-                row.promote(now, woken);
+                row.promote(key, &self.spans, now, woken);
             } else if let Some(waiting) = row.queue.iter_mut().find(|claim| claim.owner == id) {
                 waiting.mode = waiting.mode.max(mode);
                 waiting.sequence = waiting.sequence.max(sequence);
-            } else if row.held_by(id).is_some() {
+            } else if row.held_by(id).is_some() || self.spans.may_hold(key, id) {
                 // An upgrade goes to the front: the owner keeps its weaker lock, so the waiters
                 // wait for it anyway.
                 row.queue.push_front(claim);
@@ -196,23 +198,6 @@ impl RowLocks {
         known.keys.insert(key.clone());
     }
 
-    /// Makes row locks of the escalated locks on a key that matter to a request, so that it can
-    /// queue for them.
-    fn deescalate(&mut self, key: &Bytes, asking: TxnId, mode: Mode, now: Duration) {
-        let matters = |span: &&SpanLock| span.owner == asking || span.mode.conflicts(mode);
-        for &SpanLock { owner, mode, sequence, .. } in self.spans.holding(key).filter(matters) {
-            let row = self.rows.entry(key.clone()).or_default();
-            // A span without hashes also covers rows that other owners had before.
-            if row.against(owner, mode).next().is_none() {
-                row.hold(Claim::new(owner, mode, now, sequence));
-                self.owners
-                    .get_mut(&owner)
-                    .into_iter()
-                    .for_each(|known| _ = known.keys.insert(key.clone()));
-            }
-        }
-    }
-
     /// Moves an owner's lock on a row into its span. The row lock stays too while others wait, or
     /// if it is older than the span.
     pub fn escalate(&mut self, key: &Bytes, owner: TxnId, now: Duration) {
@@ -233,18 +218,30 @@ impl RowLocks {
     /// The conflicting holders of a row, and the conflicting waiter right ahead of the owner.
     /// Earlier waiters wait for each other, so following the chain finds them all.
     fn in_the_way(&self, key: &[u8], owner: TxnId, mode: Mode) -> Vec<TxnId> {
-        let Some(row) = self.rows.get(key) else { return Vec::new() };
-        let held = row.held_by(owner);
-        if held.is_some_and(|held| held >= mode) {
+        if self.has_lock(key, owner, mode) {
             return Vec::new();
         }
-        let mut found: Vec<TxnId> = row.against(owner, mode).take(BLOCKERS_MAX).collect();
-        if held.is_none() {
+        let mut found: Vec<TxnId> = self.against(key, owner, mode).take(BLOCKERS_MAX).collect();
+        let is_newcomer =
+            |row: &&Row| row.held_by(owner).is_none() && !self.spans.may_hold(key, owner);
+        if let Some(row) = self.rows.get(key).filter(is_newcomer) {
             let before = row.queue.iter().take_while(|claim| claim.owner != owner);
             found.extend(before.filter(|c| c.mode.conflicts(mode)).last().map(|c| c.owner));
         }
         found.dedup();
         found
+    }
+
+    /// Whether an owner certainly holds a row in this mode or a stronger one.
+    fn has_lock(&self, key: &[u8], owner: TxnId, mode: Mode) -> bool {
+        let as_row = self.rows.get(key).and_then(|row| row.held_by(owner));
+        as_row.is_some_and(|held| held >= mode) || self.spans.has_lock(key, owner, mode)
+    }
+
+    /// The other owners that hold a row, or may hold it, in a conflicting mode.
+    fn against(&self, key: &[u8], owner: TxnId, mode: Mode) -> impl Iterator<Item = TxnId> {
+        let of_row = self.rows.get(key).into_iter().flat_map(move |row| row.against(owner, mode));
+        of_row.chain(self.spans.against(key, owner, mode))
     }
 
     /// Keeps `contended` up to date.
@@ -264,7 +261,7 @@ impl RowLocks {
     }
 
     fn span_holds_since(&self, key: &[u8], owner: TxnId, sequence: u64) -> bool {
-        self.spans.holding(key).any(|span| span.owner == owner && span.first_sequence <= sequence)
+        self.spans.covering(key).any(|span| span.owner == owner && span.is_unbroken_since(sequence))
     }
 
     /// The number of the request since which an owner has held a row.
@@ -277,16 +274,7 @@ impl RowLocks {
     pub fn against_write(&self, key: &[u8], owner: Option<TxnId>, mode: Mode) -> Option<TxnId> {
         // No transaction has id 0.
         let owner = owner.unwrap_or_default();
-        let row = self.rows.get(key);
-        if row.and_then(|row| row.held_by(owner)).is_some_and(|held| held >= mode) {
-            return None;
-        }
-        let conflicts = |span: &&SpanLock| span.owner != owner && span.mode.conflicts(mode);
-        let of_span = || self.spans.holding(key).find(conflicts).map(|span| span.owner);
-        let is_ours =
-            || self.spans.holding(key).any(|lock| lock.owner == owner && lock.mode >= mode);
-        row.and_then(|row| row.against(owner, mode).next())
-            .or_else(|| of_span().filter(|_| !is_ours()))
+        self.against(key, owner, mode).next().filter(|_| !self.has_lock(key, owner, mode))
     }
 
     /// Whether another owner may hold or await a key of a span.
@@ -309,32 +297,47 @@ impl RowLocks {
         now: Duration,
     ) -> Vec<TxnId> {
         let Some(known) = self.owners.get(&owner) else { return Vec::new() };
-        let mut held: Vec<_> =
-            keys.iter().filter(|key| known.keys.contains(*key)).cloned().collect();
-        for span in self.spans.give_up(owner, keys, sequence) {
-            held.extend(known.keys.iter().filter(|key| span.spans(key)).cloned());
-        }
-        self.drop_claims(owner, held, now, |claim| claim.sequence < sequence)
+        let held = keys.iter().filter(|key| known.keys.contains(*key)).cloned().collect();
+        let ended = self.spans.give_up(owner, keys, sequence);
+        let mut woken = self.drop_claims(owner, held, now, |claim| claim.sequence < sequence);
+        self.promote_behind(&ended, now, &mut woken);
+        woken
     }
 
     /// Like [`Self::give_up`] for all keys.
     pub fn give_up_all(&mut self, owner: TxnId, sequence: u64, now: Duration) -> Vec<TxnId> {
         let Some(known) = self.owners.get(&owner) else { return Vec::new() };
         let keys = known.keys.iter().cloned().collect();
-        self.spans.remove(|span| span.owner == owner && span.sequence < sequence);
-        self.drop_claims(owner, keys, now, |claim| claim.sequence < sequence)
+        let ended = self.spans.remove(|span| span.owner == owner && span.sequence < sequence);
+        let mut woken = self.drop_claims(owner, keys, now, |claim| claim.sequence < sequence);
+        self.promote_behind(&ended, now, &mut woken);
+        woken
     }
 
     /// Releases all claims of an owner. Returns the owners that were granted a row as a result.
     pub fn release(&mut self, owner: TxnId, now: Duration) -> Vec<TxnId> {
         let Some(known) = self.owners.remove(&owner) else { return Vec::new() };
-        self.spans.remove(|span| span.owner == owner);
+        let ended = self.spans.remove(|span| span.owner == owner);
         let mut woken = Vec::new();
         for key in known.keys {
-            self.drop_claim(key, (owner, &|_| true), now, &mut woken);
+            self.drop_claim(&key, (owner, &|_| true), now, &mut woken);
         }
+        self.promote_behind(&ended, now, &mut woken);
         self.shrink();
         woken
+    }
+
+    /// Grants the rows that were awaited behind spans which have ended.
+    fn promote_behind(&mut self, ended: &[SpanLock], now: Duration, woken: &mut Vec<TxnId>) {
+        for span in ended {
+            let awaited = self.contended.range(span.first.clone()..=span.last.clone());
+            for key in Vec::from_iter(awaited.cloned()) {
+                if let Some(row) = self.rows.get_mut(&key) {
+                    row.promote(&key, &self.spans, now, woken);
+                }
+                self.note_queue(&key);
+            }
+        }
     }
 
     fn drop_claims(
@@ -346,7 +349,7 @@ impl RowLocks {
     ) -> Vec<TxnId> {
         let mut woken = Vec::new();
         for key in keys {
-            if !self.drop_claim(key.clone(), (owner, &which), now, &mut woken)
+            if !self.drop_claim(&key, (owner, &which), now, &mut woken)
                 && let Some(known) = self.owners.get_mut(&owner)
             {
                 known.keys.remove(&key);
@@ -363,20 +366,20 @@ impl RowLocks {
     /// Drops some claims of an owner on a row. Returns whether the owner has one left there.
     fn drop_claim(
         &mut self,
-        key: Bytes,
+        key: &Bytes,
         (owner, which): (TxnId, &impl Fn(&Claim) -> bool),
         now: Duration,
         woken: &mut Vec<TxnId>,
     ) -> bool {
-        let Entry::Occupied(mut entry) = self.rows.entry(key) else { return false };
+        let Entry::Occupied(mut entry) = self.rows.entry(key.clone()) else { return false };
         let row = entry.get_mut();
         let (had_queue, stays) =
             (!row.queue.is_empty(), |claim: &Claim| claim.owner != owner || !which(claim));
         row.holders.retain(stays);
         row.queue.retain(stays);
-        row.promote(now, woken);
+        row.promote(key, &self.spans, now, woken);
         let is_left = row.holders.iter().chain(&row.queue).any(|claim| claim.owner == owner);
-        let is_free = row.holders.is_empty();
+        let is_free = row.holders.is_empty() && row.queue.is_empty();
         if had_queue && row.queue.is_empty() {
             self.contended.remove(entry.key());
         }
@@ -460,9 +463,10 @@ impl RowLocks {
         Self { rows, contended, owners, spans }
     }
 
-    /// The held locks for another leader. Those of the owners that hold the most become spans
-    /// without hashes if all together would exceed about `bytes_max`. Omits the given owners, whose
-    /// commit ends their locks. Waiters repeat their request at the other leader.
+    /// The held locks for another leader. If all together would exceed about `bytes_max`, the
+    /// owners that hold the most lose their hashes, and then their rows become spans that prove
+    /// nothing. Omits the given owners, whose commit ends their locks. Waiters repeat their request
+    /// at the other leader.
     pub fn hand_over(
         &self,
         bytes_max: usize,
@@ -472,7 +476,7 @@ impl RowLocks {
         let lasts = |id: TxnId, known| !ending.contains(&id) && !self.is_expired(id, known, now);
         let mut owners: Vec<_> =
             self.owners.iter().filter(|(id, known)| lasts(**id, known)).collect();
-        owners.sort_by_key(|(_, known)| known.keys.len());
+        owners.sort_by_key(|(id, known)| (self.spans.of(**id).count(), known.keys.len()));
         let (mut left, mut handed) = (bytes_max, Vec::new());
         for (id, known) in owners {
             let held = |key: &Bytes| {
@@ -487,15 +491,19 @@ impl RowLocks {
                 spans: self.spans.of(*id).map(|span| span.to_pb(true)).collect(),
             };
             if locks.encoded_len() > left {
+                locks.spans.iter_mut().for_each(|span| span.hashes.clear());
+            }
+            if locks.encoded_len() > left {
                 let mut spans = SpanLocks::default();
                 // The gateway releases an advisory lock by itself, and needs the others kept.
                 for row in locks.held.extract_if(.., |row| table_and_index(&row.key).is_some()) {
-                    let span = spans.add(&row.key, *id, Mode::from_pb(row.mode()), row.sequence);
-                    span.first_sequence = span.first_sequence.min(row.first_sequence);
-                    span.is_escalated = false;
+                    spans.add(&row.key, *id, Mode::from_pb(row.mode()), row.sequence);
                 }
-                locks.spans =
-                    spans.iter().chain(self.spans.of(*id)).map(|lock| lock.to_pb(false)).collect();
+                locks.spans.extend(spans.iter().map(|span| span.to_pb(false)));
+                if spans.iter().next().is_some() {
+                    // Nor may the owner's other spans validate those rows.
+                    locks.spans.iter_mut().for_each(|span| span.is_escalated = false);
+                }
             }
             left = left.saturating_sub(locks.encoded_len());
             if !locks.held.is_empty() || !locks.spans.is_empty() {
@@ -509,19 +517,21 @@ impl RowLocks {
     /// gateway then releases it, or stops sending keepalives for its owner.
     pub fn take_over(&mut self, handed: &[pb::OwnerRowLocks], now: Duration) {
         self.spans.seal();
-        for pb::OwnerRowLocks { owner, held, spans } in handed {
-            let who = owner.as_ref();
-            let Some((id, who)) = who.and_then(|who| Some((TxnId::from_bytes(&who.id)?, who)))
-            else {
-                continue;
-            };
-            for lock in held {
+        let owners = handed.iter().filter_map(|locks| {
+            let who = locks.owner.as_ref()?;
+            Some((TxnId::from_bytes(&who.id)?, who, locks))
+        });
+        // Rows come first, because a span without hashes would block those of other owners.
+        for (id, who, locks) in owners.clone() {
+            for lock in &locks.held {
                 let mode = Mode::from_pb(lock.mode());
                 for sequence in [lock.first_sequence, lock.sequence] {
                     self.ask(&lock.key, (id, who, sequence), mode, false, now, &mut Vec::new());
                 }
             }
-            for span in spans {
+        }
+        for (id, who, locks) in owners {
+            for span in &locks.spans {
                 let known = || Known { who: who.clone(), last_seen: now, keys: BTreeSet::new() };
                 self.owners.entry(id).or_insert_with(known);
                 self.spans.adopt(id, span);

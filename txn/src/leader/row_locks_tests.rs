@@ -190,17 +190,17 @@ impl RowLocks {
                     assert!(a.owner != b.owner && !a.mode.conflicts(b.mode), "{self}");
                 }
             }
-            assert!(!row.holders.is_empty(), "nobody holds it and somebody queues: {self}");
+            assert!(!row.holders.is_empty() || !row.queue.is_empty(), "{self}");
             assert_eq!(self.contended.contains(key), !row.queue.is_empty(), "{self}");
             if let Some(first) = row.queue.front() {
-                assert!(row.against(first.owner, first.mode).next().is_some(), "{self}");
+                assert!(self.against(key, first.owner, first.mode).next().is_some(), "{self}");
             }
             for claim in row.holders.iter().chain(&row.queue) {
                 assert!(self.owners[&claim.owner].keys.contains(key), "{self}");
             }
         }
         for (id, known) in &self.owners {
-            assert!(!known.keys.is_empty());
+            assert!(!known.keys.is_empty() || self.spans.of(*id).next().is_some());
             for key in &known.keys {
                 let row = &self.rows[key];
                 assert!(row.holders.iter().chain(&row.queue).any(|claim| claim.owner == *id));
@@ -302,8 +302,9 @@ impl Locks {
 /// Rule W7. The next leader has the hashes, or lacks them.
 #[test]
 fn a_handover_does_not_break_an_escalated_lock() {
-    for bytes_max in [usize::MAX, 0] {
+    for bytes_max in [usize::MAX, 400] {
         let mut old = Locks::new();
+        (100..200).for_each(|row| old.escalate_row(row, 2));
         assert_eq!(old.try_row(1, &row_key(7, 900), Mode::Share), Asked::Held);
         old.escalate_row(900, 2);
         assert!(old.holds_row_since(900, 1), "a stronger mode is no break");
@@ -319,15 +320,22 @@ fn a_handover_does_not_break_an_escalated_lock() {
 /// Rule W7
 #[test]
 fn a_merge_does_not_hide_the_loss_of_an_escalated_lock() {
-    let mut locks = Locks::new();
-    for row in [10, 500, 510] {
-        locks.escalate_row(row, 1);
+    [usize::MAX, 0].into_iter().for_each(merge_after_a_loss);
+}
+
+/// An earlier handover of at most so many bytes has kept the hashes, or dropped them.
+fn merge_after_a_loss(bytes_max: usize) {
+    let mut old = Locks::new();
+    for row in [10, 499, 500, 510] {
+        old.escalate_row(row, 1);
     }
+    let mut locks = Locks::new();
+    locks.rows.take_over(&old.rows.hand_over(bytes_max, &BTreeSet::new(), old.now), locks.now);
     // The right half loses its locks, and is merged again.
     drop(locks.rows.split_off(&row_key(7, 500)));
     locks.rows.take_over(&[], locks.now);
     locks.escalate_row(510, 2);
-    assert!(locks.holds_row_since(10, 1) && locks.holds_row_since(510, 2));
+    assert!(locks.holds_row_since(499, 1) && locks.holds_row_since(510, 2));
     assert!(!locks.holds_row_since(500, 1) && !locks.holds_row_since(510, 1));
 }
 
@@ -346,7 +354,74 @@ fn too_many_locks_for_the_next_leader_become_one_span() {
     assert_eq!(next.try_row(2, &row_key(7, 998), Mode::Share), Asked::Held);
 }
 
+/// Owners 1 and 2 hold alternate rows, and the next leader gets two spans that overlap.
+#[test]
+fn overlapping_spans_block_until_both_have_ended_and_prove_nothing() {
+    let mut old = Locks::with_even_rows(false);
+    for key in (1..1_000).step_by(2).map(|row| row_key(7, row)) {
+        assert_eq!(old.try_row(2, &key, Mode::NoKeyUpdate), Asked::Held);
+    }
+    let mut next = Locks::new();
+    next.rows.take_over(&old.rows.hand_over(0, &BTreeSet::new(), old.now), next.now);
+    let odd = row_key(7, 501);
+    assert_eq!(next.try_row(1, &odd, Mode::NoKeyUpdate), busy(&[2]));
+    assert_eq!(next.rows.against_write(&odd, Some(TxnId(1)), Mode::NoKeyUpdate), Some(TxnId(2)));
+    assert!(!next.rows.holds_since(&odd, TxnId(1), u64::MAX));
+    let waiter = (TxnId(3), &who(3), 1);
+    let asked = next.rows.ask(&odd, waiter, Mode::Update, true, next.now, &mut Vec::new());
+    assert_eq!(asked, busy(&[1, 2]));
+    assert_eq!(next.release(1), []);
+    assert_eq!(next.release(2), [3]);
+}
+
 proptest! {
+    /// Whatever is escalated or handed over, a lock that was granted and is still valid at commit
+    /// excludes every conflicting one.
+    #[test]
+    fn no_two_conflicting_locks_are_valid_after_escalations_and_handovers(
+        steps in prop::collection::vec((0..12u8, 1..5u128, 0..8u16, 0..4usize), 1..150)
+    ) {
+        let mut locks = Locks::new();
+        // The mode and the first request of each lock that its owner was told of.
+        let mut granted = BTreeMap::<(u16, TxnId), (Mode, u64)>::new();
+        for (sequence, (what, id, row, mode)) in (1..).zip(steps) {
+            let key = row_key(7, row);
+            let mode = MODES[mode];
+            match what {
+                0..=8 => {
+                    let owner = (TxnId(id), &who(id), sequence);
+                    let woken = &mut Vec::new();
+                    if locks.rows.ask(&key, owner, mode, what < 3, locks.now, woken) == Asked::Held {
+                        let lock = granted.entry((row, TxnId(id))).or_insert((mode, sequence));
+                        lock.0 = lock.0.max(mode);
+                        if what % 2 == 0 {
+                            locks.rows.escalate(&key, TxnId(id), locks.now);
+                        }
+                    }
+                }
+                9 => {
+                    locks.release(id);
+                    granted.retain(|(_, owner), _| *owner != TxnId(id));
+                }
+                _ => {
+                    let bytes_max = usize::from(row) * 60;
+                    let handed = locks.rows.hand_over(bytes_max, &BTreeSet::new(), locks.now);
+                    locks = Locks::new();
+                    locks.rows.take_over(&handed, locks.now);
+                }
+            }
+            locks.rows.check();
+            let valid = Vec::from_iter(granted.iter().filter(|((row, owner), (_, since))| {
+                locks.rows.holds_since(&row_key(7, *row), *owner, *since)
+            }));
+            for (place, ((row, _), (mode, _))) in valid.iter().enumerate() {
+                for ((other_row, _), (other_mode, _)) in &valid[place + 1..] {
+                    assert!(row != other_row || !mode.conflicts(*other_mode), "{granted:?}");
+                }
+            }
+        }
+    }
+
     /// Random requests, releases, splits and deaths keep the invariants, and every owner reported
     /// as granted a row holds it.
     #[test]

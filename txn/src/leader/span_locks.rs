@@ -1,8 +1,8 @@
 //! Escalated row locks (rule W3). An owner with many locks in an index has one span for them, with
-//! a hash of each key. Without the hashes, all keys of the span count as locked.
+//! a hash of each key. Without the hashes, it is an over-estimate: it blocks other owners from all
+//! its keys, and gives none of them to its own.
 //!
-//! A span has no queue. [`RowLocks`](super::row_locks::RowLocks) turns a key back into a row lock
-//! when another owner asks for it.
+//! A span has no queue. Waiters queue at their row in [`RowLocks`](super::row_locks::RowLocks).
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -20,6 +20,16 @@ fn hash(key: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(key);
     hasher.finish()
+}
+
+/// A key below this one. Only keys with a long run of `0xff` lie between the two; their locks count
+/// as lost.
+fn just_before(key: &[u8]) -> Bytes {
+    match key {
+        [start @ .., last @ 1..=u8::MAX] => [start, &[last - 1], &[u8::MAX; 64]].concat().into(),
+        [start @ .., 0] => Bytes::copy_from_slice(start),
+        [] => Bytes::new(),
+    }
 }
 
 /// The locks of one owner in one mode and index.
@@ -41,11 +51,17 @@ pub(super) struct SpanLock {
 }
 
 impl SpanLock {
-    pub fn spans(&self, key: &[u8]) -> bool {
+    fn spans(&self, key: &[u8]) -> bool {
         self.first <= key && key <= &self.last[..]
     }
 
-    fn holds(&self, key: &[u8]) -> bool {
+    /// Whether the owner has lost none of the span's locks since a request with at most this number.
+    /// The rows that a handover has made a span of may have been taken before and after a loss.
+    pub fn is_unbroken_since(&self, sequence: u64) -> bool {
+        self.is_escalated && self.first_sequence <= sequence
+    }
+
+    fn covers(&self, key: &[u8]) -> bool {
         self.spans(key) && self.hashes.as_ref().is_none_or(|all| all.contains(&hash(key)))
     }
 
@@ -75,12 +91,28 @@ impl SpanLocks {
         self.0.iter().filter(move |span| span.owner == owner)
     }
 
-    /// The spans that have a lock on a key.
-    pub fn holding(&self, key: &[u8]) -> impl Iterator<Item = &SpanLock> {
-        self.0.iter().filter(move |span| span.holds(key))
+    /// The spans that have a lock on a key, or may have one.
+    pub fn covering(&self, key: &[u8]) -> impl Iterator<Item = &SpanLock> {
+        self.0.iter().filter(move |span| span.covers(key))
     }
 
-    pub fn add(&mut self, key: &Bytes, owner: TxnId, mode: Mode, sequence: u64) -> &mut SpanLock {
+    /// The other owners whose spans cover a key in a conflicting mode.
+    pub fn against(&self, key: &[u8], owner: TxnId, mode: Mode) -> impl Iterator<Item = TxnId> {
+        let conflicts = move |span: &&SpanLock| span.owner != owner && span.mode.conflicts(mode);
+        self.0.iter().filter(conflicts).filter(move |span| span.covers(key)).map(|span| span.owner)
+    }
+
+    /// Whether a span of an owner covers a key.
+    pub fn may_hold(&self, key: &[u8], owner: TxnId) -> bool {
+        self.of(owner).any(|span| span.covers(key))
+    }
+
+    /// Whether the hashes show that an owner holds a key in this mode or a stronger one.
+    pub fn has_lock(&self, key: &[u8], owner: TxnId, mode: Mode) -> bool {
+        self.of(owner).any(|span| span.mode >= mode && span.hashes.is_some() && span.covers(key))
+    }
+
+    pub fn add(&mut self, key: &Bytes, owner: TxnId, mode: Mode, sequence: u64) {
         let is_for_it = |span: &SpanLock| {
             (span.owner, span.mode) == (owner, mode)
                 && !span.is_sealed
@@ -109,7 +141,6 @@ impl SpanLocks {
         }
         span.hashes.iter_mut().for_each(|hashes| _ = hashes.insert(hash(key)));
         span.hashes.take_if(|hashes| hashes.len() > HASHES_MAX);
-        span
     }
 
     /// Lets later locks begin new spans. The range gains keys, whose locks may have been lost.
@@ -152,10 +183,9 @@ impl SpanLocks {
         let bound = Bytes::copy_from_slice(bound);
         right.iter_mut().for_each(|span| span.first = span.first.clone().max(bound.clone()));
         self.0.retain(|span| span.first < bound);
-        for span in &mut self.0 {
-            span.last = span.last.clone().min(bound.clone());
-            // The span may end at that key, and a merge may bring the key back without its lock.
-            span.hashes.iter_mut().for_each(|hashes| _ = hashes.remove(&hash(&bound)));
+        // A merge may bring the bound back without its lock, so no span here may cover it.
+        for span in self.0.iter_mut().filter(|span| span.last >= bound) {
+            span.last = just_before(&bound).max(span.first.clone());
         }
         Self(right)
     }

@@ -6,6 +6,15 @@ use super::{Locks, State};
 use crate::unbroken::Unbroken;
 
 impl State {
+    /// Dates the single rows, so that no span which begins later can stand in for a lost one.
+    pub(super) fn note_escalation(&mut self) {
+        if self.strengthened.len() < self.held.len() {
+            for key in self.held.keys() {
+                self.strengthened.entry(key.clone()).or_insert(self.sequence);
+            }
+        }
+    }
+
     fn held_row_since(&self, key: &Bytes) -> u64 {
         self.strengthened.get(key).copied().unwrap_or(u64::MAX)
     }
