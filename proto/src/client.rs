@@ -3,16 +3,18 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::StreamExt;
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt as _, StreamExt};
 use hyper::rt::Executor as _;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
-use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::CallError;
@@ -78,18 +80,21 @@ impl Lane {
 }
 
 type Waiters = Arc<parking::Waiters>;
+/// An attempt to connect, and then its outcome.
+type Attempt = Shared<BoxFuture<'static, Result<Link, CallError>>>;
 
 /// A node reached over the network. Connects on first use and again after a break.
 ///
 /// # Invariants
 /// * A tag belongs to one call of one connection: an answer never reaches another call.
 /// * Every waiter is answered: by its reply, or by `Broken` when the connection ends.
+/// * The calls that find no connection share one attempt, and wait for it within their timeouts.
 pub struct RemoteNode {
     addr: String,
     /// The node that must answer at the address; 0 if any may.
     expected: u64,
     /// By [`Lane`].
-    links: [Mutex<Option<Link>>; 2],
+    links: [Mutex<Option<Attempt>>; 2],
     next_tag: AtomicU64,
 }
 
@@ -164,11 +169,10 @@ impl RemoteNode {
 
     /// Gives up a connection on which the wrong node has answered. An earlier release does the work
     /// of a call that is not meant for it.
-    async fn leave(&self, lane: Lane, link: &Link, reply: &pb::Reply) -> CallError {
-        self.links[lane as usize]
-            .lock()
-            .await
-            .take_if(|current| Arc::ptr_eq(&current.waiters, &link.waiters));
+    fn leave(&self, lane: Lane, link: &Link, reply: &pb::Reply) -> CallError {
+        self.slot(lane).take_if(|attempt| {
+            matches!(attempt.peek(), Some(Ok(current)) if Arc::ptr_eq(&current.waiters, &link.waiters))
+        });
         let node = self.addr.clone();
         match reply.error {
             Some(_) => CallError::Unreachable { node, why: String::from("another node is there") },
@@ -222,17 +226,35 @@ impl RemoteNode {
             })
     }
 
-    async fn link(&self, lane: Lane) -> Result<Link, CallError> {
-        let mut slot = self.links[lane as usize].lock().await;
-        if let Some(link) = slot.as_ref()
-            && !link.waiters.closed()
-        {
-            return Ok(link.clone());
-        }
+    fn slot(&self, lane: Lane) -> MutexGuard<'_, Option<Attempt>> {
+        self.links[lane as usize].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The open connection, or else the attempt that is under way, or else a new one.
+    fn link(&self, lane: Lane) -> Attempt {
+        let mut slot = self.slot(lane);
+        // An attempt has no outcome until somebody polls it, and all its callers may have left.
+        slot.take_if(|attempt| match attempt.clone().now_or_never() {
+            Some(Ok(link)) => link.waiters.closed(),
+            Some(Err(_)) => true,
+            None => false,
+        });
+        slot.get_or_insert_with(|| self.attempt()).clone()
+    }
+
+    /// Connects in the connection's task, so that the attempt outlasts an impatient caller.
+    fn attempt(&self) -> Attempt {
+        let (sender, outcome) = oneshot::channel();
         let task = OneTask::start();
-        let link = Self::open(Self::connect_in(&self.addr, task.clone()).await?, &task);
-        *slot = Some(link.clone());
-        Ok(link)
+        let addr = self.addr.clone();
+        task.clone().execute(Box::pin(async move {
+            let channel = Self::connect_in(&addr, task.clone()).await;
+            // The node may have been dropped, which closes the connection again.
+            let _ = sender.send(channel.map(|channel| Self::open(channel, &task)));
+        }));
+        let node = self.addr.clone();
+        let stopped = || CallError::Unreachable { node, why: String::from("this process stops") };
+        outcome.map(|outcome| outcome.unwrap_or_else(|_| Err(stopped()))).boxed().shared()
     }
 
     /// The task that reads the socket also decodes the replies, and wakes their callers.
@@ -290,23 +312,25 @@ impl NodeService for RemoteNode {
             ms => Duration::from_millis(u64::from(ms)) + TRAVEL_ALLOWANCE,
         };
         let lane = Lane::of(&call);
-        let link = self.link(lane).await?;
+        let deadline = Instant::now() + timeout;
+        let unreachable =
+            |why: &str| CallError::Unreachable { node: self.addr.clone(), why: String::from(why) };
+        let link = timeout_at(deadline, self.link(lane))
+            .await
+            .map_err(|_| unreachable("it has not accepted a connection in time"))??;
         let tag = self.next_tag.fetch_add(1, Ordering::Relaxed);
-        let unreachable = || CallError::Unreachable {
-            node: self.addr.clone(),
-            why: String::from("the connection has just ended"),
-        };
-        let answer = link.waiters.add(tag).ok_or_else(unreachable)?;
+        let ended = || unreachable("the connection has just ended");
+        let answer = link.waiters.add(tag).ok_or_else(ended)?;
         let tagged =
             pb::TaggedCall { tag, call: Some(pb::Call { to_node: self.expected, ..call }) };
         // The timeout covers the queue too, which does not drain while the peer is stalled.
         let answered = async {
-            link.queue.send(tagged).await.map_err(|_| unreachable())?;
+            link.queue.send(tagged).await.map_err(|_| ended())?;
             answer.await.map_err(|_| CallError::Broken { node: self.addr.clone() })
         };
-        match tokio::time::timeout(timeout, answered).await {
+        match timeout_at(deadline, answered).await {
             Ok(Ok(reply)) if ![0, reply.node_id].contains(&self.expected) => {
-                Err(self.leave(lane, &link, &reply).await)
+                Err(self.leave(lane, &link, &reply))
             }
             Ok(outcome) => outcome,
             Err(_) => {
@@ -317,5 +341,46 @@ impl NodeService for RemoteNode {
                 })
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+    use super::*;
+
+    /// A listener whose queue is full, so that the system drops further attempts like a lost
+    /// machine. Accepting the connection that fills it ends that.
+    async fn vanished() -> (TcpListener, TcpStream, RemoteNode) {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        let listener = socket.listen(0).expect("listens");
+        let addr = listener.local_addr().expect("an address");
+        let filler = TcpStream::connect(addr).await.expect("the queue has room for one");
+        (listener, filler, RemoteNode::new(addr.to_string()))
+    }
+
+    /// With an attempt for each call, the second call would find the node back.
+    #[tokio::test]
+    async fn the_calls_to_a_vanished_node_fail_with_one_attempt() {
+        let (listener, _filler, node) = vanished().await;
+        let outcomes = join_all((0..8).map(async |_| {
+            let outcome = node.call(pb::Call::default()).await;
+            drop(listener.accept().now_or_never());
+            outcome
+        }));
+        let outcomes = outcomes.await;
+        assert!(matches!(outcomes[0], Err(CallError::Unreachable { .. })), "{outcomes:?}");
+        assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]), "{outcomes:?}");
+    }
+
+    #[tokio::test]
+    async fn the_timeout_of_a_call_covers_its_wait_for_a_connection() {
+        let (_listener, _filler, node) = vanished().await;
+        let outcome = node.call(pb::Call { timeout_ms: 1, ..pb::Call::default() }).await;
+        let error = outcome.expect_err("nobody accepts");
+        assert!(error.unsent() && error.to_string().contains("a connection in time"), "{error}");
     }
 }
