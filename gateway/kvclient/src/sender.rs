@@ -173,8 +173,22 @@ impl Sender {
         call.traceparent = trace::traceparent(&span);
         let reply = service.call(call).await?;
         drop(span);
+        if let Some(error) = reply.error.as_ref().filter(|error| self.shows_absence(error)) {
+            let why = error.message.clone();
+            return Err(CallError::Unreachable { node: node.to_string(), why });
+        }
         self.health.answered(node);
         self.compare(node, reply)
+    }
+
+    /// Whether the refusal of a whole call means that its node is gone: it is stopping, or a
+    /// process of another cluster has its address. Other replicas must be asked then.
+    fn shows_absence(&self, refusal: &pb::RangeError) -> bool {
+        match &refusal.kind {
+            Some(Kind::Unavailable(_)) => true,
+            Some(Kind::WrongCluster(other)) => other.cluster_id != self.cluster_id,
+            _ => false,
+        }
     }
 
     /// Rule T3: if either side refuses the other's clock, one clock is wrong and the data may be

@@ -3,14 +3,14 @@
 //! separate thread then notifies the other nodes, which postpone their elections.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_proto::client::Lane;
 use quorate_proto::{NodeId, pb};
 
-use super::config::{BUSY_AFTER, BUSY_MAX, BUSY_NOTICE_TICKS, TICK, time_for};
+use super::config::{BUSY_AFTER, BUSY_MAX, BUSY_NOTICE_TICKS, HUNG_AFTER, TICK, time_for};
 use super::handle::NodeShared;
 
 /// A node that has sent nothing for this long receives no notices.
@@ -39,6 +39,8 @@ pub(crate) struct WatchedWorker {
     /// Until then, the disk may be occupied with what the worker has written.
     writes_until: Moment,
     peers: Mutex<Vec<NodeId>>,
+    /// Whether the log has said that the worker hangs.
+    is_reported: AtomicBool,
 }
 
 impl WatchedWorker {
@@ -72,6 +74,23 @@ impl WatchedWorker {
     fn is_stuck(&self, now: Duration) -> bool {
         let until = self.explained_until.get();
         !until.is_zero() && now >= until
+    }
+
+    /// Whether the worker has been stuck for so long that others lead its ranges.
+    pub fn is_hung(&self, now: Duration) -> bool {
+        self.is_stuck(now.saturating_sub(HUNG_AFTER))
+    }
+
+    /// Logs the beginning and the end of a hang.
+    fn report(&self, now: Duration) {
+        let is_hung = self.is_hung(now);
+        match (self.is_reported.swap(is_hung, Ordering::Relaxed), is_hung) {
+            (false, true) => tracing::warn!(
+                "replication hangs, probably on the disk: clients are sent to other replicas"
+            ),
+            (true, false) => tracing::info!("replication goes on"),
+            _ => {}
+        }
     }
 
     fn is_busy(&self, now: Duration) -> bool {
@@ -139,6 +158,7 @@ impl NodeShared {
     /// Notifies the peers of the workers that are in a long pass, or that get no ticks.
     pub(crate) fn send_busy_notices(&self) {
         let now = self.deps.clock.monotonic();
+        self.busy.workers.iter().for_each(|worker| worker.report(now));
         let is_tick_late = self.busy.is_tick_late(now);
         let is_busy =
             |worker: &&WatchedWorker| worker.is_busy(now) || is_tick_late && !worker.is_stuck(now);

@@ -38,6 +38,8 @@ pub const BUSY_AFTER: Duration = Duration::from_millis(150);
 pub const BUSY_NOTICE_TICKS: u32 = ELECTION_TICKS;
 /// The longest pass that counts as busy, and the longest wait for a busy leader.
 pub const BUSY_MAX: Duration = Duration::from_secs(10);
+/// A worker hangs when its pass has taken this much longer than its work explains.
+pub const HUNG_AFTER: Duration = TICK.saturating_mul(ELECTION_TICKS);
 /// An append of this size is not repeated while it may be on its way.
 pub const LARGE_APPEND_BYTES: u64 = 128 << 10;
 

@@ -541,6 +541,12 @@ impl RaftHandle {
         self.shared.busy.is_anyone_late(self.shared.deps.clock.monotonic())
     }
 
+    /// Whether the worker of a range hangs, so that its role and leader here may be outdated.
+    pub fn is_hung(&self, range: RangeId) -> bool {
+        let worker = &self.shared.busy.workers[self.shared.worker_of(range)];
+        worker.is_hung(self.shared.deps.clock.monotonic())
+    }
+
     /// The followers that are far behind, in the ranges led here.
     pub fn lagging(&self) -> u64 {
         self.shared.lagging.lock().values().sum::<usize>() as u64

@@ -386,7 +386,9 @@ impl Replica {
             return Err(self.not_leader());
         }
         if !lease.valid_at(self.node.clock.monotonic()) {
-            return Err(errors::no_lease(self.range));
+            // A worker that hangs cannot step down, and the caller would ask here for ever (L9).
+            let is_hung = self.node.raft.get().is_some_and(|raft| raft.is_hung(self.range));
+            return Err(if is_hung { self.not_leader() } else { errors::no_lease(self.range) });
         }
         self.node.check_clock()?;
         Ok(lease.term)

@@ -40,6 +40,7 @@ mod forwarding;
 mod functions;
 mod groups;
 mod harness;
+mod hung_disk;
 mod ignored;
 mod key_reads;
 mod large;

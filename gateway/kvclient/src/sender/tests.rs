@@ -17,6 +17,8 @@ struct Pair {
     first_is_down: AtomicBool,
     first_is_ahead: AtomicBool,
     first_misses_pings: AtomicBool,
+    /// The first node refuses every call with this.
+    refusal_of_first: Mutex<Option<Kind>>,
     /// Whether the second node can relay a request to the first.
     reaches_first: AtomicBool,
     calls_to_first: AtomicU64,
@@ -34,6 +36,10 @@ impl NodeService for Member {
         if *id == NodeId(1) && pair.first_is_down.load(Ordering::Relaxed) {
             let why = String::from("it is down");
             return Err(CallError::Unreachable { node: id.to_string(), why });
+        }
+        if let Some(kind) = pair.refusal_of_first.lock().clone().filter(|_| *id == NodeId(1)) {
+            let error = Some(pb::RangeError::new(kind, "refused"));
+            return Ok(pb::Reply { error, clock: call.clock, ..pb::Reply::default() });
         }
         let route = pair.route.lock().clone();
         let node = call.node.map(|_| pb::NodeResponse {
@@ -100,6 +106,7 @@ fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
         first_is_down: AtomicBool::default(),
         first_is_ahead: AtomicBool::default(),
         first_misses_pings: AtomicBool::default(),
+        refusal_of_first: Mutex::default(),
         reaches_first: AtomicBool::default(),
         calls_to_first: AtomicU64::default(),
     });
@@ -130,6 +137,21 @@ async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
         sender.settle(request.clone(), timeout).await.expect("the second node leads");
     }
     assert_eq!(asked(), 1);
+}
+
+#[tokio::test]
+async fn a_leader_that_is_stopping_or_belongs_to_another_cluster_is_left() {
+    let of_cluster = |id| Kind::WrongCluster(pb::WrongCluster { cluster_id: Bytes::from(id) });
+    let stopping = Kind::Unavailable(pb::Unavailable::default());
+    // A node of this cluster refuses a gateway that has been removed, and so would all others.
+    for (refusal, is_left) in [(stopping, true), (of_cluster("x"), true), (of_cluster(""), false)] {
+        let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
+        sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
+        *pair.refusal_of_first.lock() = Some(refusal.clone());
+        *pair.route.lock() = route(&[1, 2], 2);
+        sender.settle(request.clone(), Duration::ZERO).await.expect_err("it refuses");
+        assert_eq!(sender.settle(request, Duration::ZERO).await.is_ok(), is_left, "{refusal:?}");
+    }
 }
 
 /// Only a route with a leader lets that node's sessions read and lock without a call.
