@@ -129,8 +129,12 @@ pub const COMPACT_EVERY: Duration = Duration::from_secs(2);
 pub const UNFLUSHED_ENTRIES_MAX: u64 = 100_000;
 /// The longest time between flushes, if anything was applied.
 pub const FLUSH_EVERY: Duration = Duration::from_secs(30);
-/// A replica this far behind no longer holds the log back: it will get a snapshot.
+/// An absent replica this far behind no longer holds the log back: it will get a snapshot.
 pub const LOG_KEPT_ENTRIES_MAX: u64 = 50_000;
+/// Nor does any replica while the log of all ranges is larger than this.
+pub const LOG_KEPT_BYTES_MAX: u64 = 4 << 30;
+/// A node that has received a snapshot may be silent for so long, because it installs it.
+pub const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Followers keep this many entries, to serve lagging replicas if they become leader.
 pub const FOLLOWER_TAIL_ENTRIES: u64 = 2_000;
 /// The log is truncated once this many entries can be removed.

@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prost::Message as _;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_txn::injected_bugs::Bug;
+use raft::ProgressState;
 
 use super::config::*;
 use super::group::Group;
@@ -24,15 +25,19 @@ impl Worker {
         self.next_look = now + COMPACT_EVERY;
         let mut unflushed = false;
         let mut urgent = false;
+        let awaited = self.awaited_nodes(now);
         for group in self.groups.values_mut().filter(|group| group.initialised()) {
-            if let Err(why) = read_back(&self.node, group).and_then(|()| cut(&self.node, group)) {
+            let needed = needed_after(&self.node, group, &awaited);
+            let outcome = read_back(&self.node, group);
+            if let Err(why) = outcome.and_then(|()| cut(&self.node, group, needed)) {
                 self.failed = Some(why);
                 return;
             }
             let behind = group.state.applied_index - group.durable;
             unflushed |= behind > 0;
             urgent |= group.bulk_bytes >= BULK_FLUSH_BYTES && group.durable < group.bulk_upto;
-            urgent |= behind > UNFLUSHED_ENTRIES_MAX || (group.pinned && behind > 0);
+            urgent |= behind > UNFLUSHED_ENTRIES_MAX;
+            urgent |= group.pinned && behind > 0 && group.durable < needed;
             group.pinned &= behind > 0;
         }
         let led = self.groups.values().filter(|group| group.leading());
@@ -55,6 +60,20 @@ impl Worker {
         if self.number == 0 {
             self.purge();
         }
+    }
+
+    /// Rule S6: the nodes for which the logs keep their entries. They respond, are busy, or install
+    /// a snapshot. There are none if the log is too large or the disk is full.
+    fn awaited_nodes(&self, now: Duration) -> Vec<NodeId> {
+        let is_full = self.node.disks.read().full.contains_key(&self.node.config.node);
+        if is_full || self.node.deps.log.used_bytes() > LOG_KEPT_BYTES_MAX {
+            return Vec::new();
+        }
+        let present = self
+            .pairs
+            .iter()
+            .filter(|(_, pair)| now < pair.installs_until.max(pair.heard_at + MEMBER_ABSENT_AFTER));
+        present.map(|(node, _)| *node).chain(self.node.busy.nodes()).collect()
     }
 
     /// Rule S6: passes the groups that pin old log files to their workers.
@@ -102,6 +121,24 @@ fn has_load(group: &Group) -> bool {
     group.bulk_bytes >= BULK_BYTES_MAX
 }
 
+/// The index behind which a follower on one of these nodes goes on, now or after the snapshot that
+/// is on its way. Without those entries it would need another snapshot.
+fn needed_after(node: &NodeShared, group: &Group, awaited: &[NodeId]) -> u64 {
+    let is_awaited = |peer: u64| {
+        group.leading()
+            && group.node_of(peer).is_some_and(|to| awaited.contains(&to))
+            && !group.withholds_from(peer, node)
+    };
+    let followers = group.raw.raft.prs().iter().filter(|(peer, _)| is_awaited(**peer));
+    let positions = followers.map(|(_, progress)| match progress.state {
+        ProgressState::Snapshot => progress.pending_snapshot,
+        ProgressState::Probe => progress.next_idx.saturating_sub(1),
+        ProgressState::Replicate => progress.matched,
+    });
+    let begins = group.raw.store().truncated().index;
+    positions.filter(|index| *index >= begins).min().unwrap_or(u64::MAX)
+}
+
 /// How far this group's log may be cut: what is durable here, and what the slowest replica has
 /// unless it is too far behind; followers keep a tail for when they lead.
 fn cut_upto(group: &Group) -> u64 {
@@ -118,8 +155,8 @@ fn cut_upto(group: &Group) -> u64 {
     group.durable.min(kept_for.max(floor))
 }
 
-fn cut(node: &NodeShared, group: &mut Group) -> Result<(), String> {
-    let upto = cut_upto(group);
+fn cut(node: &NodeShared, group: &mut Group, needed_after: u64) -> Result<(), String> {
+    let upto = cut_upto(group).min(needed_after);
     let begins = group.raw.store().truncated().index;
     let worth = if group.pinned || has_load(group) { 1 } else { COMPACT_ENTRIES_MIN };
     if upto < begins + worth {

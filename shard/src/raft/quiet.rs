@@ -194,6 +194,8 @@ pub struct Pair {
     pub heard_at: Duration,
     /// When the other node could not be reached last.
     pub lost_at: Option<Duration>,
+    /// Until then, the other node may be installing a snapshot that it has received from here.
+    pub installs_until: Duration,
     last_round: u64,
     sent: VecDeque<(u64, Duration, Vec<QuietSet>)>,
 }
@@ -204,6 +206,7 @@ impl Default for Pair {
             buckets: (0..BUCKETS).map(|_| PairBucket::default()).collect(),
             heard_at: Duration::ZERO,
             lost_at: None,
+            installs_until: Duration::ZERO,
             last_round: 0,
             sent: VecDeque::new(),
         }

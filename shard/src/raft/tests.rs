@@ -1,6 +1,7 @@
 //! Tests of the driver: whole clusters on manual clocks.
 
 mod busy;
+mod catching_up;
 mod deferring;
 mod harness;
 mod members;
@@ -747,8 +748,14 @@ impl Cluster {
         self.drive(async move { handle.change_replicas(range, change).await })
     }
 
-    /// Flushes everywhere and cuts all logs as far as that allows.
+    /// Lets the silent nodes count as absent, and then cuts all logs.
     fn cut_logs(&mut self) {
+        self.run(MEMBER_ABSENT_AFTER);
+        self.purge_logs();
+    }
+
+    /// Flushes everywhere and cuts all logs as far as that allows.
+    fn purge_logs(&mut self) {
         let alive: Vec<u64> =
             self.nodes.iter().filter(|(_, n)| n.driver.is_some()).map(|(id, _)| *id).collect();
         for node in alive {

@@ -163,6 +163,9 @@ impl Worker {
                         false => SnapshotStatus::Failure,
                     };
                     group.raw.report_snapshot(peer.0, status);
+                    if let Some(to) = group.node_of(peer.0).filter(|_| ok) {
+                        self.pairs.entry(to).or_default().installs_until = now + INSTALL_TIMEOUT;
+                    }
                     self.dirty.insert(range);
                 }
             }

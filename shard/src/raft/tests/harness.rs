@@ -224,7 +224,11 @@ impl TestNode {
 struct Weighed {
     transport: Arc<dyn RaftTransport>,
     largest: Arc<AtomicUsize>,
+    delayed: DelayedSnapshots,
 }
+
+/// While this is `Some`, it collects the deliveries of snapshots.
+pub type DelayedSnapshots = Arc<Mutex<Option<Vec<Box<dyn FnOnce() + Send>>>>>;
 
 impl RaftTransport for Weighed {
     fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame) {
@@ -233,7 +237,12 @@ impl RaftTransport for Weighed {
     }
 
     fn send_snapshot(&self, node: NodeId, snapshot: OutgoingSnapshot) {
-        self.transport.send_snapshot(node, snapshot);
+        let transport = self.transport.clone();
+        let deliver = move || transport.send_snapshot(node, snapshot);
+        match &mut *self.delayed.lock() {
+            Some(delayed) => delayed.push(Box::new(deliver)),
+            None => deliver(),
+        }
     }
 
     fn attach(&self, handle: RaftHandle) {
@@ -244,6 +253,7 @@ impl RaftTransport for Weighed {
 pub struct Cluster {
     /// Bytes of the largest frame that was sent.
     pub largest_frame: Arc<AtomicUsize>,
+    pub delayed_snapshots: DelayedSnapshots,
     pub nodes: BTreeMap<u64, TestNode>,
     pub router: Arc<Router>,
     pub dir: tempfile::TempDir,
@@ -276,6 +286,7 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         let mut cluster = Self {
             largest_frame: Arc::default(),
+            delayed_snapshots: Arc::default(),
             nodes: BTreeMap::new(),
             router: Router::new(),
             dir,
@@ -330,6 +341,7 @@ impl Cluster {
         let transport = Arc::new(Weighed {
             transport: self.router.transport(node.id),
             largest: self.largest_frame.clone(),
+            delayed: self.delayed_snapshots.clone(),
         });
         let physical: Arc<dyn PhysicalClock> = node.clock.clone();
         let deps = RaftDeps {
