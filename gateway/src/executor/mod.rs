@@ -22,6 +22,7 @@ mod commands;
 pub(crate) mod contention;
 mod copy;
 mod cursors;
+mod ending;
 mod forwarding;
 mod internal;
 pub(crate) mod interrupt;

@@ -80,8 +80,43 @@ pub(crate) struct Temporary {
     pub(super) in_use: Option<BuildGuard>,
     /// The schema is committed, and the session has not dropped it.
     pub(super) is_stored: bool,
-    /// The `ON COMMIT` action of each table.
-    pub(super) on_commit: Vec<(QualifiedName, OnCommit)>,
+    pub(super) on_commit: CommitActions,
+}
+
+type Actions = Vec<(QualifiedName, OnCommit)>;
+
+/// The `ON COMMIT` action of each temporary table. A rollback restores them with the tables.
+#[derive(Default)]
+pub(super) struct CommitActions {
+    current: Actions,
+    /// The actions before the open transaction has changed them, with the number of savepoints that
+    /// the session had set then.
+    earlier: Vec<(u64, Actions)>,
+}
+
+impl CommitActions {
+    pub(super) fn current(&self) -> &Actions {
+        &self.current
+    }
+
+    /// The actions, for a change. `savepoints` is the number that the session has set so far.
+    pub(super) fn change(&mut self, savepoints: u64) -> &mut Actions {
+        if self.earlier.last().is_none_or(|(known, _)| *known != savepoints) {
+            self.earlier.push((savepoints, self.current.clone()));
+        }
+        &mut self.current
+    }
+
+    /// Undoes the changes after a savepoint.
+    pub(super) fn undo_since(&mut self, savepoint: u64) {
+        while let Some((_, before)) = self.earlier.pop_if(|(known, _)| *known >= savepoint) {
+            self.current = before;
+        }
+    }
+
+    pub(super) fn transaction_ended(&mut self, committed: bool) {
+        if committed { self.earlier.clear() } else { self.undo_since(0) }
+    }
 }
 
 impl Temporary {
@@ -97,7 +132,7 @@ impl Temporary {
             making: false,
             in_use: None,
             is_stored: false,
-            on_commit: vec![],
+            on_commit: CommitActions::default(),
         }
     }
 
@@ -123,14 +158,15 @@ impl Temporary {
         self.making = matches!(&statement.kind, StatementKind::Ddl(op) if op.temporary().is_some());
     }
 
-    /// Records a created object.
-    pub(super) fn made(&mut self, op: &DdlOp, catalog: &CatalogSnapshot) {
+    /// Records a created object. `savepoints` is the number that the session has set so far.
+    pub(super) fn made(&mut self, op: &DdlOp, catalog: &CatalogSnapshot, savepoints: u64) {
         let Some((name, on_commit)) = op.temporary() else { return };
         if let Some(schema) = catalog.schema(&self.schema) {
             self.in_use = Some(self.builds.begin(schema.id));
         }
-        self.on_commit.retain(|(known, _)| known != name);
-        self.on_commit.extend(on_commit.map(|action| (name.to_owned(), action)));
+        let actions = self.on_commit.change(savepoints);
+        actions.retain(|(known, _)| known != name);
+        actions.extend(on_commit.map(|action| (name.to_owned(), action)));
     }
 }
 

@@ -345,6 +345,10 @@ impl Session {
     }
 
     fn bind(&mut self, binding: Binding<'_>) -> Result<(), SqlError> {
+        if self.executor.txn.status() == Status::Failed {
+            let prepared = self.portals.find(&binding.statement)?;
+            self.executor.txn.refuse_when_failed(&prepared.statement)?;
+        }
         let savepoints = self.executor.txn.savepoints_set();
         let has_numbers = self.executor.settings.cached().ctid_output == CtidOutput::Number;
         let numbers = has_numbers.then_some(&*self.executor.row_numbers);
@@ -586,7 +590,10 @@ impl Session {
             return outcome.map_err(|error| self.executor.txn.cut_off(error));
         }
         let outcome = outcome?;
-        if let StatementKind::Commit(true) | StatementKind::Rollback(true) = prepared.kind() {
+        if let StatementKind::Commit(_)
+        | StatementKind::Rollback(_)
+        | StatementKind::PrepareTransaction(_) = prepared.kind()
+        {
             // The portals belong to the transaction that has ended.
             self.portals.drop_portals();
         }

@@ -30,6 +30,10 @@ impl Executor {
             return Ok(done);
         }
         let before = is_usual.then(|| self.settings.clone());
+        if self.txn.is_implicit() {
+            // If it is too late for the modes, no block begins.
+            self.set_modes(&TxnModes { as_of: None, ..modes.clone() }, "transaction", true)?;
+        }
         if self.txn.in_block() {
             let text = "there is already a transaction in progress";
             self.notices.warn(SqlState::ACTIVE_SQL_TRANSACTION, text);
@@ -84,8 +88,7 @@ impl Executor {
                 // transaction.
                 before.end();
                 drop(before);
-                self.settings.transaction_ended(result.is_ok());
-                self.cursors.end(result.is_ok());
+                self.transaction_ended(result.is_ok());
                 result?.into_iter().for_each(|open| self.txn.retire(open));
                 self.chained(modes)?;
                 Ok(tag("COMMIT"))
@@ -94,8 +97,7 @@ impl Executor {
                 if let Some(open) = open {
                     open.txn.end();
                 }
-                self.settings.transaction_ended(false);
-                self.cursors.end(false);
+                self.transaction_ended(false);
                 self.chained(modes)?;
                 Ok(tag("ROLLBACK"))
             }
@@ -116,13 +118,12 @@ impl Executor {
 
     pub(crate) fn rollback(&mut self, chain: bool) -> Result<Outcome, SqlError> {
         self.txn.only_in_a_block(chain, "ROLLBACK AND CHAIN")?;
-        let modes = chain.then(|| self.txn.modes(&self.settings));
+        let modes = chain.then(|| self.txn.modes_after_rollback(&self.settings));
         let before = std::mem::replace(&mut self.txn.state, State::Idle);
-        if let State::Block(open) | State::Failed(Some(open)) = &before {
+        if let State::Implicit(open) | State::Block(open) | State::Failed(Some(open)) = &before {
             open.txn.end();
         }
-        self.settings.transaction_ended(false);
-        self.cursors.end(false);
+        self.transaction_ended(false);
         if matches!(before, State::Idle | State::Implicit(_)) {
             let text = "there is no transaction in progress";
             self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
@@ -146,7 +147,7 @@ impl Executor {
         if let State::Block(open) = &self.txn.state {
             open.txn.end();
             self.txn.state = State::Idle;
-            self.settings.transaction_ended(false);
+            self.transaction_ended(false);
         }
     }
 
@@ -158,6 +159,15 @@ impl Executor {
             self.statement_time_us = open.txn.begun_at().to_micros();
         }
         self.txn.state = State::Implicit(open);
+    }
+
+    /// Begins the implicit transaction if later statements may share it with the running command.
+    /// Returns whether a transaction is open.
+    pub(super) fn join_transaction(&mut self) -> bool {
+        if self.txn.is_idle() && (self.situation.in_list || self.situation.may_be_followed) {
+            self.begin_implicit();
+        }
+        !self.txn.is_idle()
     }
 
     /// Adds a hint to a conflict that PostgreSQL's default level would not have had.
@@ -180,17 +190,16 @@ impl Executor {
     pub fn fail(&mut self) {
         (self.in_use, self.nesting) = Default::default();
         self.restriction = self.client.restriction;
-        // A block with a savepoint keeps its settings and cursors until it is resumed or ends.
-        if !self.txn.fail(&self.settings) {
-            self.settings.transaction_ended(false);
-            self.cursors.end(false);
+        // A block with a savepoint keeps its cursors until it is resumed or ends.
+        if !self.txn.fail(&mut self.settings) {
+            self.transaction_ended(false);
         }
     }
 
     /// Runs `ROLLBACK TO`, which also closes the cursors declared since the savepoint.
     pub(crate) fn rollback_to(&mut self, name: &str) -> Result<(), SqlError> {
         let savepoint = self.txn.rollback_to(&mut self.settings, name)?;
-        self.cursors.end_since(savepoint);
+        self.returned_to_savepoint(savepoint);
         Ok(())
     }
 
@@ -208,7 +217,8 @@ impl Executor {
     /// Like [`Self::finish_implicit`], if there is nothing to commit. Returns whether that was so.
     pub fn try_finish_implicit(&mut self) -> bool {
         self.take_over_settings();
-        let has_no_actions = self.cursors.is_empty() && self.temporary.on_commit.is_empty();
+        let has_no_actions =
+            self.cursors.is_empty() && self.temporary.on_commit.current().is_empty();
         let only_reads = |open: &Open| {
             !open.txn.has_writes()
                 && !open.schema.has_changes()
@@ -224,11 +234,11 @@ impl Executor {
                 let before = (self.recorder.now(), open.txn.costs());
                 self.recorder.commit(before, &open.txn, &Ok(Committed::Nothing));
                 self.txn.retire(open);
-                self.settings.transaction_ended(true);
+                self.transaction_ended(true);
                 true
             }
             State::Idle => {
-                self.settings.transaction_ended(true);
+                self.transaction_ended(true);
                 self.txn.locks.back_to(0);
                 true
             }
@@ -254,13 +264,12 @@ impl Executor {
                 // Release the row locks even if something still refers to the transaction.
                 txn.end();
                 drop(txn);
-                self.settings.transaction_ended(done.is_ok());
-                self.cursors.end(done.is_ok());
+                self.transaction_ended(done.is_ok());
                 done.map(|open| open.into_iter().for_each(|open| self.txn.retire(open)))
             }
             other => {
                 if matches!(other, State::Idle) {
-                    self.settings.transaction_ended(true);
+                    self.transaction_ended(true);
                     self.txn.locks.back_to(0);
                 }
                 self.txn.state = other;
@@ -371,7 +380,7 @@ impl Executor {
     /// Checks deferred constraints and runs `ON COMMIT` actions.
     pub(crate) async fn before_commit(&mut self) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
-        if !self.temporary.on_commit.is_empty() {
+        if !self.temporary.on_commit.current().is_empty() {
             Box::pin(self.empty_temporary()).await?;
         }
         Ok(())
@@ -389,9 +398,8 @@ impl Executor {
             let path = &self.planner_settings.path;
             constraints.extend(constraints_named(&catalog, path, name, deferred)?);
         }
-        if self.warn_outside_a_block("SET CONSTRAINTS") {
-            return Ok(tag("SET CONSTRAINTS"));
-        }
+        self.warn_outside_a_block("SET CONSTRAINTS");
+        self.join_transaction();
         if let State::Block(open) | State::Implicit(open) = &self.txn.state {
             open.deferred.set(&constraints, deferred);
         }

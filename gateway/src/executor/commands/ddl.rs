@@ -10,6 +10,7 @@ use quorate_planner::ddl::grants::AccessOp;
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::rights::check_creates;
 use quorate_planner::ddl::schemas::SchemaOp;
+use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
@@ -133,6 +134,10 @@ impl Executor {
         Box::pin(self.check_other_large_objects(&bound)).await?;
         Box::pin(self.settle_large_objects(op)).await?;
         let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
+        if matches!(op.temporary(), Some((_, Some(OnCommit::Drop)))) && self.txn.is_idle() {
+            // The statement's own commit drops the table.
+            self.begin_implicit();
+        }
         let before = self.txn.catalog();
         let script = self.cron_script(op)?;
         let done = match op.fills() {
@@ -176,7 +181,7 @@ impl Executor {
             self.temporary.is_stored = false;
         }
         if is_new {
-            self.temporary.made(op, &self.txn.catalog());
+            self.temporary.made(op, &self.txn.catalog(), self.txn.savepoints_set());
         }
         self.admin().warn_of_constraints(&before).await;
         Box::pin(self.warn_of_setting(op)).await;

@@ -70,7 +70,9 @@ impl Executor {
                 self.txn.savepoint(&self.settings, name).map(|()| tag("SAVEPOINT"))
             }
             Kind::RollbackTo(name) => self.rollback_to(name).map(|()| tag("ROLLBACK")),
-            Kind::Release(name) => self.txn.release(name).map(|()| tag("RELEASE")),
+            Kind::Release(name) => {
+                self.txn.release(&mut self.settings, name).map(|()| tag("RELEASE"))
+            }
             Kind::SetTransaction(modes) => self.set_transaction(modes).await,
             Kind::SetCharacteristics(modes) => {
                 self.set_modes(modes, "default_transaction", false)?;
@@ -91,7 +93,10 @@ impl Executor {
                 self.set_constraints(names, *deferred).await
             }
             Kind::DiscardSequences => Ok(self.discard_sequences()),
-            Kind::DiscardTemporary => self.discard_temporary().await,
+            Kind::DiscardTemporary => {
+                self.join_transaction();
+                self.discard_temporary().await
+            }
             Kind::Nothing(done) => Ok(tag(*done)),
             Kind::Deallocate(name) => {
                 self.deallocated.push(name.clone());
@@ -138,14 +143,12 @@ impl Executor {
         Ok(tag(command.tag()))
     }
 
-    /// Warns and returns `true` if a statement has no effect because no block is open.
-    pub(super) fn warn_outside_a_block(&mut self, what: &str) -> bool {
-        if self.txn.in_block() {
-            return false;
+    /// Warns of a statement that lasts for one transaction, outside a block or a longer text.
+    pub(super) fn warn_outside_a_block(&mut self, what: &str) {
+        if !self.txn.in_block() && !self.situation.in_list {
+            let text = format!("{what} can only be used in transaction blocks");
+            self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
         }
-        let text = format!("{what} can only be used in transaction blocks");
-        self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
-        true
     }
 
     /// The prepared statements deallocated since the last call; `None` stands for all.

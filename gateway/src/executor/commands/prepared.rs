@@ -62,8 +62,7 @@ impl Executor {
             }
             result => {
                 txn.end();
-                self.settings.transaction_ended(result.is_ok());
-                self.cursors.end(false);
+                self.transaction_ended(result.is_ok());
                 result.map(|()| tag("PREPARE TRANSACTION"))
             }
         }

@@ -17,7 +17,8 @@ use crate::executor::transaction::{on_or_off, spelled};
 impl Executor {
     /// Runs `SET TRANSACTION`.
     pub(crate) async fn set_transaction(&mut self, modes: &TxnModes) -> Result<Outcome, SqlError> {
-        if self.situation.in_list || !self.warn_outside_a_block("SET TRANSACTION") {
+        self.warn_outside_a_block("SET TRANSACTION");
+        if self.join_transaction() {
             self.set_modes(modes, "transaction", true)?;
         }
         if let Some(name) = &modes.snapshot {
@@ -40,12 +41,8 @@ impl Executor {
             SetValue::Default => None,
             SetValue::Values(values) => Some(joined(name, values)?),
         };
-        let lower = name.to_ascii_lowercase();
-        let of_block = lower.starts_with("transaction_") && lower != "transaction_timeout";
-        if (local || of_block) && !self.situation.in_list && !self.txn.in_block() {
-            let what = if local { "SET LOCAL" } else { name };
-            let text = format!("{what} can only be used in transaction blocks");
-            self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
+        if local {
+            self.warn_outside_a_block("SET LOCAL");
         }
         self.set_value(name, value.as_deref(), local)?;
         if let Some(name) = self.settings.inert_name(name) {
@@ -79,11 +76,7 @@ impl Executor {
         let lower = name.to_ascii_lowercase();
         match lower.as_str() {
             "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => {
-                let in_list = self.situation.in_list;
-                if in_list && self.txn.is_idle() {
-                    self.begin_implicit();
-                }
-                if !in_list && !self.txn.in_block() {
+                if !self.join_transaction() {
                     // The transaction ends with this statement, so the value is only checked.
                     return self.settings.clone().set(&lower, value, local, false);
                 }

@@ -62,7 +62,7 @@ impl Executor {
     /// `DISCARD TEMP`
     pub(crate) async fn discard_temporary(&mut self) -> Result<Outcome, SqlError> {
         if self.temporary.in_use.is_some() {
-            self.temporary.on_commit.clear();
+            self.temporary.on_commit.change(self.txn.savepoints_set()).clear();
             self.temporary.is_stored = false;
             let before = self.notices.count();
             self.change_temporary(drop_schema(&self.temporary.schema)).await?;
@@ -86,8 +86,7 @@ impl Executor {
 
     /// Runs the `ON COMMIT` actions of temporary tables.
     pub(crate) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
-        // The list is kept, so the next commit repeats an action that fails here.
-        for (name, action) in self.temporary.on_commit.clone() {
+        for (name, action) in self.temporary.on_commit.current().clone() {
             let Some(table) = self.txn.catalog().table(&name).cloned() else { continue };
             match action {
                 OnCommit::Drop => {
@@ -119,6 +118,13 @@ impl Executor {
                     Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;
                 }
             }
+        }
+        // Another table may get the name of one that is gone.
+        let catalog = self.txn.catalog();
+        let is_gone = |(name, _): &(QualifiedName, OnCommit)| catalog.table(name).is_none();
+        if self.temporary.on_commit.current().iter().any(is_gone) {
+            let actions = self.temporary.on_commit.change(self.txn.savepoints_set());
+            actions.retain(|action| !is_gone(action));
         }
         Ok(())
     }

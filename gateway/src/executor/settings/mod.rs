@@ -408,6 +408,7 @@ impl SessionSettings {
             self.set(defs::ROLE, Some(defs::NO_ROLE), local, in_transaction)?;
         }
         if in_transaction {
+            self.keep_mode(&name);
             let before = self.values.get(&name).cloned();
             Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert_with(|| before.clone());
             let of_transaction = Arc::make_mut(&mut self.local);
@@ -427,6 +428,16 @@ impl SessionSettings {
         }
         self.changed.insert(name);
         Ok(())
+    }
+
+    /// Keeps the open transaction from following a default of its modes that is about to change.
+    fn keep_mode(&mut self, changing: &str) {
+        let mode = changing.strip_prefix("default_").filter(|mode| is_per_transaction(mode));
+        if let Some(def) = mode.and_then(find).filter(|def| !self.values.contains_key(def.name)) {
+            let value = self.value(def).into_owned();
+            Arc::make_mut(&mut self.undo).entry(def.name.into()).or_insert(None);
+            self.values_mut().insert(def.name.into(), value);
+        }
     }
 
     /// The name of the setting if it has no effect and differs from its default, for a notice.
@@ -491,6 +502,9 @@ impl SessionSettings {
         let names = self.values.keys().chain(self.local.keys()).filter(|name| !is_kept(name));
         let names: BTreeSet<Name> = names.cloned().collect();
         for name in names {
+            if in_transaction {
+                self.keep_mode(&name);
+            }
             let before = self.values_mut().remove(&name);
             if in_transaction {
                 Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert(before);

@@ -179,7 +179,7 @@ impl Executor {
                     .ok_or_else(|| SqlError::internal("a block without a savepoint"))?;
                 let number = self.txn.end_savepoint(&mut self.settings, &savepoint, keeps)?;
                 if !keeps {
-                    self.cursors.end_since(number);
+                    self.returned_to_savepoint(number);
                 }
             }
             Request::OpenCursor { name, columns, rows, scrolls } => {

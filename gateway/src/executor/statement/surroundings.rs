@@ -1,12 +1,14 @@
 //! Keeps the session's values from one statement to the next, for statements without routines.
+//! The patterns here name every field of those values, so a new one does not compile until it is
+//! compared, renewed or known to be fixed.
 
 use std::sync::Arc;
 
 use quorate_planner::error::SqlResult;
 use quorate_planner::session::SessionValues;
+use quorate_planner::session::context::RunContext;
 
 use crate::executor::Executor;
-use crate::executor::privileges::Privileges;
 use crate::executor::settings::in_use::InUse;
 
 /// The values of the last such statement, and its view of the settings.
@@ -44,27 +46,40 @@ impl Executor {
     /// The last values with this statement's times, unless more has changed or they are in use.
     fn renewed_values(&mut self) -> Option<Arc<SessionValues>> {
         let (open, privileges) = (self.txn.open()?, self.privileges());
-        let Privileges { catalog, role, .. } = &privileges;
         let read_only = self.restrictions().read_only;
         let Surroundings { values: shared, in_use, is_read_only } = self.surroundings.as_mut()?;
-        let values = Arc::get_mut(shared)?;
-        let known = &values.context;
+        #[rustfmt::skip]
+        let SessionValues {
+            // These are compared or renewed below.
+            context, deferred, notify, txn_time_us, statement_time_us, style, backend_pid,
+            // That is `in_use`, which is renewed too.
+            settings: _,
+            // It follows from the context and the access mode. `DISCARD` drops the kept values.
+            sequences: _,
+            // No values are kept that have these.
+            channels: _, admission: _, routines: _,
+            // These are fixed at the login.
+            database: _, node_started_us: _, activity: _, audit: _, node: _, slots: _,
+            subscriptions: _, reports: _, statistics: _, addresses: _, advisory: _,
+            row_numbers: _, notices: _, interrupt: _, guest: _,
+        } = Arc::get_mut(shared)?;
+        let RunContext { role, user, session_user, catalog, path, restriction } = &*context;
         let given = self.client.session_user(&self.settings);
-        let holds = Arc::ptr_eq(&known.catalog, catalog)
-            && known.path == self.planner_settings.path
-            && known.role == *role
-            && known.user == privileges.current_name(&self.settings, given)
-            && known.session_user == privileges.session_name(given)
-            && known.restriction == self.restriction
+        let holds = Arc::ptr_eq(catalog, &privileges.catalog)
+            && *path == self.planner_settings.path
+            && *role == privileges.role
+            && *user == privileges.current_name(&self.settings, given)
+            && *session_user == privileges.session_name(given)
+            && *restriction == self.restriction
             && *is_read_only == read_only
-            && is_same(values.deferred.as_ref(), &open.deferred)
-            && is_same(values.notify.as_ref(), &open.notifications);
+            && is_same(deferred.as_ref(), &open.deferred)
+            && is_same(notify.as_ref(), &open.notifications);
         holds.then_some(())?;
-        values.txn_time_us = open.txn.begun_at().to_micros();
-        values.statement_time_us = self.statement_time_us;
-        values.style = self.settings.style();
+        *txn_time_us = open.txn.begun_at().to_micros();
+        *statement_time_us = self.statement_time_us;
+        *style = self.settings.style();
         // A stand-in serves many sessions.
-        values.backend_pid = self.client.backend_pid;
+        *backend_pid = self.client.backend_pid;
         in_use.renew(&self.settings, privileges);
         self.in_use = Some(in_use.clone());
         Some(shared.clone())

@@ -152,10 +152,10 @@ impl Transaction {
 
     /// Ends an implicit transaction after an error, or marks a block as failed. Returns whether the
     /// block can still be resumed by `ROLLBACK TO`.
-    pub(super) fn fail(&mut self, settings: &SessionSettings) -> bool {
+    pub(super) fn fail(&mut self, settings: &mut SessionSettings) -> bool {
         self.leave_implicit_block();
         if matches!(self.state, State::Block(_)) {
-            self.failed_modes = self.modes(settings);
+            self.failed_modes = self.modes_after_rollback(settings);
         }
         self.state = match std::mem::replace(&mut self.state, State::Idle) {
             State::Idle => {
@@ -166,7 +166,7 @@ impl Transaction {
                 open.txn.end();
                 State::Idle
             }
-            State::Block(open) => State::Failed(open.after_failure()),
+            State::Block(open) => State::Failed(open.after_failure(settings)),
             State::Failed(open) => State::Failed(open),
         };
         matches!(self.state, State::Failed(Some(_)))

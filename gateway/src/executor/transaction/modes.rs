@@ -68,6 +68,16 @@ impl Transaction {
         }
     }
 
+    /// The modes without the changes that were made under a savepoint.
+    pub(crate) fn modes_after_rollback(&self, settings: &SessionSettings) -> Modes {
+        let Some(first) = self.open().and_then(|open| open.savepoints.first()) else {
+            return self.modes(settings);
+        };
+        let mut before = settings.clone();
+        before.back_to(&first.settings);
+        self.modes(&before)
+    }
+
     /// Applies modes to the block that has just begun.
     pub(crate) fn apply_modes(
         &self,
@@ -84,7 +94,7 @@ impl Transaction {
         modes.as_of.map_or(Ok(()), |timestamp| open.txn.set_as_of(timestamp))
     }
 
-    /// Sets a per-transaction setting of a block, or of a query text with several statements.
+    /// Sets a per-transaction setting of a block, of a query text or of a pipeline.
     pub(crate) fn set_mode(
         &self,
         settings: &mut SessionSettings,
@@ -98,17 +108,15 @@ impl Transaction {
         let value = value.unwrap_or(&default);
         changed.set(name, Some(value), local, true)?;
         if let State::Implicit(open) | State::Block(open) = &self.state {
-            let isolation = changed.cached().isolation;
-            if name == "transaction_isolation" && isolation != open.txn.isolation() {
-                if !open.savepoints.is_empty() {
-                    let text =
-                        "SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction";
-                    return Err(too_late(text));
-                }
-                open.txn.set_isolation(isolation)?;
-            }
             if name == "transaction_isolation" {
+                if changed.builtin(name) != settings.builtin(name) {
+                    check_is_early(open, "ISOLATION LEVEL")?;
+                }
+                open.txn.set_isolation(changed.cached().isolation)?;
                 open.txn.set_level_chosen(true);
+            }
+            if name == "transaction_deferrable" {
+                check_is_early(open, "[NOT] DEFERRABLE")?;
             }
             if settings.cached().read_only && !changed.cached().read_only {
                 may_write_again(open)?;
@@ -219,6 +227,18 @@ impl Transaction {
         let since_1970 = u64::try_from(timestamp).unwrap_or(0);
         open.txn.set_as_of(Timestamp::from_duration(Duration::from_micros(since_1970)))
     }
+}
+
+/// Checks that a mode which holds for the whole transaction may still be set.
+fn check_is_early(open: &Open, mode: &str) -> Result<(), SqlError> {
+    if open.txn.has_begun() {
+        return Err(too_late(&format!("SET TRANSACTION {mode} must be called before any query")));
+    }
+    if !open.savepoints.is_empty() {
+        let message = format!("SET TRANSACTION {mode} must not be called in a subtransaction");
+        return Err(too_late(&message));
+    }
+    Ok(())
 }
 
 /// Checks that a read-only block may become read-write.

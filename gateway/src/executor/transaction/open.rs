@@ -17,6 +17,7 @@ use quorate_services::schema::view::CatalogView;
 use super::savepoints::Savepoint;
 use super::usage::{LocksOfTransaction, Usage};
 use crate::executor::advisory::{Advisory, OfTransaction};
+use crate::executor::settings::SessionSettings;
 use crate::notifications::PendingNotifications;
 
 /// A transaction with the catalog it uses.
@@ -114,10 +115,16 @@ impl Open {
     }
 
     /// Handles a failed statement. Returns the transaction if it has a savepoint to return to. The
-    /// locks acquired since the last savepoint are released in either case.
-    pub(crate) fn after_failure(self: Box<Self>) -> Option<Box<Self>> {
+    /// locks and settings since the last savepoint end at once.
+    pub(crate) fn after_failure(
+        self: Box<Self>,
+        settings: &mut SessionSettings,
+    ) -> Option<Box<Self>> {
         match self.savepoints.last() {
-            Some(last) => last.release_locks_since(&self),
+            Some(last) => {
+                last.release_locks_since(&self);
+                settings.back_to(&last.settings);
+            }
             None => {
                 self.txn.end();
                 return None;

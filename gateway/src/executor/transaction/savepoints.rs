@@ -20,7 +20,7 @@ pub(crate) struct Savepoint {
     table_lock_count: usize,
     advisory_lock_count: u64,
     hold_count: usize,
-    settings: Saved,
+    pub(super) settings: Saved,
     schema: PendingSchema,
 }
 
@@ -161,12 +161,20 @@ impl Transaction {
         self.undone_since.take()
     }
 
-    pub(crate) fn release(&mut self, name: &str) -> Result<(), SqlError> {
+    /// Keeps everything after a savepoint, except a change of the access mode.
+    pub(crate) fn release(
+        &mut self,
+        settings: &mut SessionSettings,
+        name: &str,
+    ) -> Result<(), SqlError> {
         let State::Block(open) = &mut self.state else {
             return Err(outside_a_block("RELEASE SAVEPOINT"));
         };
         let at = find(open, name)?;
         open.release(open.savepoints[at].mark);
+        if settings.cached().read_only {
+            settings.restore(&open.savepoints[at].settings, "transaction_read_only");
+        }
         open.savepoints.truncate(at);
         Ok(())
     }
