@@ -155,6 +155,7 @@ fn serve(
         .args(["-c", "timezone=UTC", "-c", "max_connections=100", "-c", "shared_buffers=32MB"])
         .args(["-c", "default_transaction_isolation=repeatable read"])
         .args(["-c", "wal_level=logical", "-c", "wal_retrieve_retry_interval=200ms"])
+        .args(["-c", "max_prepared_transactions=10"])
         .args(["-c", "shared_preload_libraries=pg_stat_statements"])
         .stdout(Stdio::null())
         .stderr(log)

@@ -349,7 +349,7 @@ fn need(body: &Bytes, count: usize) -> io::Result<()> {
     if body.remaining() < count { Err(broken()) } else { Ok(()) }
 }
 
-fn get_cstr(body: &mut Bytes) -> io::Result<String> {
+pub(crate) fn get_cstr(body: &mut Bytes) -> io::Result<String> {
     let end = body.iter().position(|byte| *byte == 0).ok_or_else(broken)?;
     let text = body.split_to(end);
     body.advance(1);
@@ -379,7 +379,7 @@ fn parse_parameters(mut body: Bytes) -> io::Result<Vec<u32>> {
     Ok((0..count).map(|_| body.get_u32()).collect())
 }
 
-fn parse_row(mut body: Bytes) -> io::Result<Vec<Option<Bytes>>> {
+pub(crate) fn parse_row(mut body: Bytes) -> io::Result<Vec<Option<Bytes>>> {
     need(&body, 2)?;
     let count = body.get_u16();
     let mut row = Vec::with_capacity(usize::from(count));
@@ -397,7 +397,7 @@ fn parse_row(mut body: Bytes) -> io::Result<Vec<Option<Bytes>>> {
     Ok(row)
 }
 
-fn parse_error(mut body: Bytes) -> io::Result<ServerError> {
+pub(crate) fn parse_error(mut body: Bytes) -> io::Result<ServerError> {
     let mut error = ServerError::default();
     loop {
         need(&body, 1)?;

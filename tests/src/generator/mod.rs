@@ -18,7 +18,7 @@
 //! These tables are too small for most plans. So [`paths`] compares a larger one with its twin.
 //! [`scenarios`] adds foreign keys, modifiers, volatile calls, time zones and the batch engine.
 //! [`rights`] adds roles, owners and stored expressions, and [`objects`] every kind of definition.
-//! [`catalog`] compares the system tables.
+//! [`catalog`] compares the system tables, and [`sessions`] what a transaction leaves behind.
 
 pub mod answer;
 pub mod catalog;
@@ -39,6 +39,7 @@ pub mod run;
 pub mod scenarios;
 pub mod schema;
 pub mod session;
+pub mod sessions;
 pub mod shrink;
 pub mod templates;
 pub mod tree;
@@ -78,7 +79,8 @@ pub fn main(args: &[String]) -> ExitCode {
         (Some(rounds), ..) => Some(compare_paths(&options, seed, rounds)),
         (_, Some(rounds), ..) => Some(compare_rights(&options, seed, rounds)),
         (.., Some(rounds), _) => Some(compare_catalog(&options, seed, rounds)),
-        (.., rounds) => rounds.map(|rounds| compare_scenarios(&options, seed, rounds)),
+        (.., Some(rounds)) => Some(compare_scenarios(&options, seed, rounds)),
+        _ => options.sessions.map(|rounds| compare_sessions(&options, seed, rounds)),
     };
     if let Some(found) = found {
         return match found {
@@ -155,6 +157,13 @@ fn compare_rights(options: &Options, seed: u64, rounds: u64) -> io::Result<paths
     let (urls, _demo, _postgres) = servers(options)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(rights::compare(urls.each_ref(), seed, options.round..options.round + rounds))
+}
+
+fn compare_sessions(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {
+    let (urls, _demo, _postgres) = servers(options)?;
+    let rounds = options.round..options.round + rounds;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(sessions::compare(urls.each_ref(), seed, rounds))
 }
 
 fn compare_catalog(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {

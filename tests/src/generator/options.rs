@@ -23,6 +23,9 @@ usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
                    s1 and s2, and the databases rights_a, rights_b and rights_c
   --catalog ROUNDS compare the system tables and dumps; replaces the database compared and the
                    roles ca, cb, cd and \"C c\"
+  --sessions ROUNDS
+                   compare whole sessions; replaces the database compared_sessions and the roles
+                   sa and sb, and needs max_prepared_transactions above 0
   --help           this text
 Tables named t, l or r with an underscore and a number are dropped and made anew.";
 
@@ -57,6 +60,8 @@ pub struct Options {
     pub rights: Option<u64>,
     /// The rounds in which catalogs are compared instead.
     pub catalog: Option<u64>,
+    /// The sessions that are compared instead.
+    pub sessions: Option<u64>,
     /// Whether only the usage is asked for.
     pub help: bool,
 }
@@ -78,6 +83,7 @@ impl Default for Options {
             scenarios: None,
             rights: None,
             catalog: None,
+            sessions: None,
             help: false,
         }
     }
@@ -111,6 +117,7 @@ impl Options {
                 "--scenarios" => options.scenarios = Some(number(text())?),
                 "--rights" => options.rights = Some(number(text())?),
                 "--catalog" => options.catalog = Some(number(text())?),
+                "--sessions" => options.sessions = Some(number(text())?),
                 "--harmful" => options.harmful = true,
                 "--refusals" => options.refusals = true,
                 "--help" | "-h" => options.help = true,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_tests::cluster::Demo;
 use quorate_tests::generator::run::{Setup, run};
 use quorate_tests::generator::verdict::Kind;
-use quorate_tests::generator::{catalog, paths, rights, scenarios};
+use quorate_tests::generator::{catalog, paths, rights, scenarios, sessions};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
@@ -61,6 +61,20 @@ async fn generated_scenarios_about_rights_end_as_on_postgresql() {
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
     let found = rights::compare(urls.each_ref(), SEED, 0..60).await.expect("both servers answer");
+    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
+}
+
+#[tokio::test]
+async fn generated_sessions_get_the_answers_of_postgresql() {
+    let _permit = permit::busy().await;
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
+        return;
+    };
+    let demo = Demo::start(&[]).expect("the demo starts");
+    let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
+    let known = sessions::compare_cases(urls.each_ref()).await.expect("both answer");
+    assert!(known.differences.is_empty(), "{}", known.differences.join("\n\n"));
+    let found = sessions::compare(urls.each_ref(), SEED, 0..150).await.expect("both answer");
     assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
 }
 
