@@ -333,7 +333,7 @@ impl Executor {
 
     /// Updates `is_superuser` after a change of the role.
     pub(super) fn follow_role(&mut self) {
-        if self.settings.has_changed(ROLE) {
+        if [ROLE, settings::defs::SESSION_USER].iter().any(|name| self.settings.has_changed(name)) {
             self.settings.set_superuser(self.privileges().is_superuser());
         }
     }

@@ -103,9 +103,9 @@ impl Executor {
             }
             other @ (State::Idle | State::Implicit(_)) => {
                 self.txn.state = other;
-                self.finish_implicit().await?;
                 let text = "there is no transaction in progress";
                 self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
+                self.finish_implicit().await?;
                 Ok(tag("COMMIT"))
             }
         }
