@@ -16,6 +16,7 @@ use quorate_planner::ddl::roles::{NewPassword, RoleOp};
 use quorate_planner::ddl::routines::Property;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::TableMode;
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::copy::{Copy, Of};
 use quorate_planner::plan::Prepared;
@@ -414,7 +415,7 @@ impl Privileges {
         self.check(|catalog, role| check_needs(catalog, role, &needs))
     }
 
-    /// Checks that the role may lock a table, in a shared or an exclusive mode.
+    /// Checks that the role may lock a table in a mode.
     ///
     /// # Errors
     /// `42501`
@@ -422,16 +423,20 @@ impl Privileges {
         &self,
         id: ObjectId,
         view: Option<ObjectId>,
-        exclusive: bool,
+        mode: TableMode,
     ) -> Result<(), SqlError> {
-        let enough =
-            [Rights::UPDATE, Rights::DELETE, Rights::TRUNCATE, Rights::SELECT, Rights::INSERT];
+        let enough = [
+            (Rights::UPDATE, true),
+            (Rights::DELETE, true),
+            (Rights::TRUNCATE, true),
+            (Rights::INSERT, mode.is_weak()),
+            (Rights::SELECT, mode == TableMode::AccessShare),
+        ];
         self.check(|catalog, role| {
             // The relations below a view need the rights of its owner.
             let role = view.map_or(role, |view| catalog.access().owner(On::Object(view)));
             let rights = catalog.access().rights(role, On::Object(id), Sort::Table);
-            let may =
-                enough.iter().take(if exclusive { 3 } else { 5 }).any(|needed| rights.has(*needed));
+            let may = enough.iter().any(|(needed, counts)| *counts && rights.has(*needed));
             // The newest catalog lacks a table that the transaction has made.
             match catalog.name_by_id(id).filter(|_| !may) {
                 None => Ok(()),

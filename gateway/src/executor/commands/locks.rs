@@ -179,7 +179,7 @@ impl Executor {
         let mut left = vec![(id, None)];
         let mut seen = Vec::new();
         while let Some((id, through)) = left.pop() {
-            privileges.check_lock(id, through, !mode.is_weak())?;
+            privileges.check_lock(id, through, mode)?;
             locks.add_table(&catalog, id, mode);
             let table = catalog.table_by_id(id).filter(|of| !is_only || of.partitioning.is_some());
             let below = table.map(|table| catalog.with_descendants(table));
