@@ -370,7 +370,7 @@ impl Privileges {
             broken.map(|key| key.parent).chain([table.id]).chain(parents.map(|table| table.id))
         });
         let may_read = |id| {
-            access.rights(role, On::Object(id), Sort::Table).has(Rights::SELECT)
+            self.check_needs(&[Need::of(id, Rights::SELECT, None)]).is_ok()
                 && catalog
                     .table_by_id(id)
                     .is_none_or(|table| !catalog.has_row_security(table, role))

@@ -44,6 +44,7 @@ mod hung_disk;
 mod ignored;
 mod key_reads;
 mod large;
+mod leaks;
 mod limits;
 mod locales;
 mod losses;
