@@ -14,6 +14,7 @@ use quorate_planner::rows::Demands;
 use quorate_planner::session::nested::Admit;
 
 use super::contention::Contention;
+use super::past_rights::PastCatalog;
 use super::privileges::Privileges;
 use super::temporary::SessionNumber;
 use super::transaction::Restrictions;
@@ -27,6 +28,8 @@ pub(super) struct Admission {
     pub session: SessionNumber,
     /// Whether the transaction reads a historical timestamp.
     pub is_historical: bool,
+    /// The catalog at that timestamp, unless a superuser runs the statement.
+    pub past: Option<Arc<PastCatalog>>,
     /// Whether users' views are refused.
     pub restricts_views: bool,
     pub contention: Arc<Contention>,
@@ -119,6 +122,9 @@ impl Admit for Admission {
         self.session.check(&self.privileges, demands)?;
         if self.is_historical {
             self.privileges.check_same_rules(&demands.needs)?;
+        }
+        if let Some(past) = self.past.as_ref().filter(|_| !self.privileges.is_superuser()) {
+            past.check(&self.privileges.catalog, self.privileges.role, &demands.needs)?;
         }
         self.choose_locking(demands, txn);
         Ok(())

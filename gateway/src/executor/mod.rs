@@ -29,6 +29,7 @@ pub(crate) mod interrupt;
 mod notices;
 mod outcome;
 mod owner;
+mod past_rights;
 mod privileges;
 mod recorder;
 mod replication;
@@ -389,6 +390,7 @@ impl Executor {
             restrictions: self.restrictions(),
             session: self.temporary.session,
             is_historical: self.txn.is_historical(),
+            past: self.txn.open().and_then(|open| open.past.clone()),
             restricts_views: self.settings.cached().restricts_views,
             contention: self.gateway.contended.clone(),
             had_conflict: self.situation.had_conflict,

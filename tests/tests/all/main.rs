@@ -60,6 +60,7 @@ mod overload;
 mod package;
 mod parameters;
 mod past;
+mod past_rights;
 mod pipelines;
 mod placement;
 mod prepared;

@@ -27,6 +27,7 @@ use quorate_txn::long_leases;
 use tokio::sync::Notify;
 
 use super::fencing::FENCED;
+use super::past::PastCopies;
 use super::pin_table::PinTable;
 use super::reading::Committed;
 use crate::config::{BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, REPAIR_WINDOW};
@@ -44,6 +45,7 @@ pub struct CatalogStore {
     pub(super) gc_window: Duration,
     /// The same copy as in `pins`, for readers that need no pin.
     current: RwLock<Committed>,
+    pub(super) past: PastCopies,
     has_groups: AtomicBool,
     has_references: AtomicBool,
     /// The placements, and the stamp of their catalog. Storage parameters raise no version.
@@ -80,6 +82,7 @@ impl CatalogStore {
             kv,
             gc_window,
             current: RwLock::default(),
+            past: PastCopies::default(),
             has_groups: AtomicBool::new(false),
             has_references: AtomicBool::new(false),
             placements: Mutex::default(),

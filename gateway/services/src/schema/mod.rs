@@ -3,7 +3,7 @@
 //! * [`catalog`]: this gateway's copy of the catalog; [`pins`], `pin_table`: the relations that
 //!   transactions use; `view`: the catalog as one transaction sees it.
 //! * `reading`: reads the catalog, or its changes since an earlier copy; `deltas`: commits a
-//!   change so that no gateway has to read it.
+//!   change so that no gateway has to read it; `past`: the catalog at an earlier timestamp.
 //! * [`changer`]: runs a schema change; `step_locks`: the table locks of its steps;
 //!   `operation`: a statement or a step; `statement_commit`: the commit of each.
 //! * [`in_block`]: runs one inside a transaction block; [`holds`]: the tables that the block keeps
@@ -43,6 +43,7 @@ pub mod key_names;
 mod online_fill;
 mod operation;
 pub mod password;
+mod past;
 mod pin_table;
 pub mod pins;
 mod placing;

@@ -57,6 +57,8 @@ impl Executor {
             self.sequences.end_statement();
         }
         self.update_plan_settings(statement);
+        // A command may run the statements of routines.
+        self.read_past_catalog().await;
         if let StatementKind::TxnStatus(call) = &statement.kind {
             let rows = self.txn.txn_status(call, &params);
             return Box::pin(rows).await.map(Outcome::Rows);
@@ -264,6 +266,7 @@ impl Executor {
         statement: &Statement,
         plan: &Prepared,
     ) -> Result<bool, SqlError> {
+        self.read_past_catalog().await;
         let txn = &self.txn.running()?.txn;
         self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());

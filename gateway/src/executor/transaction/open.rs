@@ -17,6 +17,7 @@ use quorate_services::schema::view::CatalogView;
 use super::savepoints::Savepoint;
 use super::usage::{LocksOfTransaction, Usage};
 use crate::executor::advisory::{Advisory, OfTransaction};
+use crate::executor::past_rights::PastCatalog;
 use crate::executor::settings::SessionSettings;
 use crate::notifications::PendingNotifications;
 
@@ -26,6 +27,8 @@ pub(crate) struct Open {
     pub(crate) pin: Pin,
     /// The transaction's catalog and schema changes.
     pub(crate) schema: PendingSchema,
+    /// The catalog at the timestamp of a historical transaction.
+    pub(crate) past: Option<Arc<PastCatalog>>,
     /// Tables that no other transaction may write until this one ends.
     pub(crate) holds: Holds,
     /// The relations that the transaction uses.
@@ -88,6 +91,7 @@ impl Open {
             },
             table_locks: LocksOfTransaction(locks.clone()),
             schema: PendingSchema::new(view),
+            past: None,
             holds: Holds::default(),
             savepoints: Vec::new(),
             deferred,
