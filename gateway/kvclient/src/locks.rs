@@ -78,7 +78,7 @@ pub struct Locked {
     pub rounds: u64,
     /// When the last round was sent, unless this node has answered at once.
     pub sent_at: Duration,
-    /// The request has waited for another owner.
+    /// The request has waited for another owner, or one may have committed since the read.
     pub has_queued: bool,
     /// For a request with a purpose: the keys that a leader has looked at.
     pub seen: BTreeMap<Bytes, Seen>,

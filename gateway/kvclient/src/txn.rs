@@ -397,7 +397,11 @@ impl Txn {
             }
             let changed = some.into_iter().filter(|write| !write.must_be_absent);
             let keys: Vec<Bytes> = changed.map(|write| write.key).collect();
-            if let Some(row) = self.locks.lock(&keys, &wanted).await?.changed {
+            let locked = self.locks.lock(&keys, &wanted).await?;
+            if locked.has_queued {
+                self.note_grant();
+            }
+            if let Some(row) = locked.changed {
                 return Err(errors::conflict(&self.kv, &row.key));
             }
         }

@@ -47,6 +47,7 @@ mod large;
 mod leaks;
 mod limits;
 mod locales;
+mod lock_holders;
 mod losses;
 mod meanings;
 mod metrics;

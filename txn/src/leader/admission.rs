@@ -297,6 +297,7 @@ impl LeaderState {
                 return Ok(error(self.named(why)));
             }
         }
+        self.past_holders.note(candidate.checks, ts);
         let owner = || candidate.lock_owner.and_then(|owner| self.rows.who(owner));
         let who = candidate.who.or_else(owner);
         self.recent.note(who, candidate.writes.iter().map(|write| &write.key), ts);

@@ -12,6 +12,7 @@
 //!   `lock_modes`: their modes; `span_locks`: those that are escalated; `grace`: the wait for
 //!   the holders of advisory locks.
 //! * [`recent`]: the recent writers of keys, to name them in conflict errors.
+//! * `past_holders`: the rows whose lock holders have committed recently (R7).
 //! * [`catalog_events`]: the recent changes of the catalog (D6).
 //!
 //! The owner calls every method under one lock (or on one worker) and, per request, in this order:
@@ -39,6 +40,7 @@ pub mod liveness;
 mod lock_modes;
 mod part_admission;
 mod part_locks;
+mod past_holders;
 mod prepared;
 pub mod reading;
 pub mod recent;
@@ -58,6 +60,7 @@ pub use commit_hints::DecidedLock;
 use intent_table::LockTable;
 use liveness::CoordinatorLiveness;
 use part_locks::PartLocks;
+use past_holders::PastHolders;
 pub use prepared::prepared_lock_bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, TxnId, pb};
@@ -105,6 +108,7 @@ pub struct LeaderState {
     /// Until this time, advisory locks go only to owners that held them under the previous leader.
     grace_end: Duration,
     recent: RecentWriters,
+    past_holders: PastHolders,
     /// The recent changes of the catalog, if this range has it.
     pub catalog: CatalogEvents,
     liveness: CoordinatorLiveness,
@@ -150,6 +154,7 @@ impl LeaderState {
             counters: counters::Counters::default(),
             grace_end: Duration::ZERO,
             recent: RecentWriters::default(),
+            past_holders: PastHolders::default(),
             catalog: CatalogEvents::default(),
             liveness: CoordinatorLiveness::new(began),
             next_ticket: 1,

@@ -161,6 +161,8 @@ impl LeaderState {
         if let Some(error) = checks::below_safe_point(std::iter::empty(), &request.checks, floors) {
             return Ok(ReadStart::Refuse(error));
         }
+        let is_promise = request.purpose() == pb::CheckPurpose::Promise;
+        let commit_ts = if is_promise { Timestamp::MAX } else { upto };
         let upto = self.last_checked(request);
         for unproven in request.checks.split(|check| self.catalog.proves(check)) {
             let tested = match request.pushed.is_empty() {
@@ -172,6 +174,7 @@ impl LeaderState {
                 return Ok(ReadStart::Refuse(self.named(error)));
             }
         }
+        self.past_holders.note(&request.checks, commit_ts);
         Ok(ReadStart::Clear(Vec::new()))
     }
 }

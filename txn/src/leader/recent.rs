@@ -24,7 +24,7 @@ struct RecentWrite {
     who: Option<Arc<pb::LockOwner>>,
 }
 
-fn hash_of(key: &[u8]) -> u64 {
+pub(super) fn hash_of(key: &[u8]) -> u64 {
     FixedState::default().hash_one(key)
 }
 

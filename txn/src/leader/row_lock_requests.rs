@@ -222,6 +222,14 @@ impl LeaderState {
         found.changed.push(key.clone());
     }
 
+    /// Whether an earlier holder of a row's lock may have committed since the request's read (R7).
+    /// The holders that earlier leaders have validated are not known.
+    fn follows_holder(&self, key: &Bytes, request: &pb::LockRequest) -> bool {
+        let read_at = Timestamp(request.read_at);
+        request.mode() != pb::LockMode::KeyShare
+            && (read_at < self.others_upto || self.past_holders.has_commit_after(key, read_at))
+    }
+
     /// Everything is locked: what changed since it was read?
     fn look_at_locked(
         &self,
@@ -236,6 +244,7 @@ impl LeaderState {
                 return Ok(wait);
             }
             self.note_change(request, key, newest_event(key, request, view)?.1, &mut done);
+            done.has_queued |= self.follows_holder(key, request);
         }
         done.skipped = std::mem::take(&mut progress.skipped).into_iter().collect();
         Ok(Locking::Done(pb::LockResponse { is_heeded: true, ..done }))

@@ -159,6 +159,9 @@ impl Txn {
         let (Some([present, others @ ..]), Ok(values)) = (locked.as_deref(), values) else {
             return false;
         };
+        if others.iter().any(|locked| locked.has_queued) {
+            self.note_grant();
+        }
         let takes_latest = self.isolation() == IsolationLevel::ReadCommitted;
         values.iter().all(Option::is_some)
             && others.iter().all(|locked| locked.newest.is_zero())

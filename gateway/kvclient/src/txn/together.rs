@@ -57,7 +57,10 @@ impl Txn {
         let value = self.get(keys.to_vec()).await.map(|mut values| values.pop().flatten());
         match (locked, &value) {
             (None, _) => {}
-            (Some(Locked { changed, newest, .. }), Ok(Some(_))) => {
+            (Some(Locked { changed, newest, has_queued, .. }), Ok(Some(_))) => {
+                if has_queued {
+                    self.note_grant();
+                }
                 self.current.note_locked(keys.into_iter());
                 // The read may have moved the timestamp past the change.
                 if let Some(row) = changed.filter(|_| newest > self.read_ts()) {
