@@ -64,6 +64,9 @@ impl Gateway {
             if let Some(locks) = locks.filter(|locks| locks.tables.has_lease()) {
                 Box::pin(locks.tables.check_lease()).await?;
             }
+            if txn.row_lock_count() > 0 {
+                Box::pin(txn.check_row_locks()).await?;
+            }
             return Ok(Committed::Nothing);
         };
         // Nothing has been sent yet, so a failure here is a definite abort.

@@ -185,7 +185,7 @@ impl Txn {
     }
 
     /// A change, up to `upto`, to anything that was read; `None` if there is none.
-    async fn changed(
+    pub(super) async fn changed(
         &self,
         checks: Vec<pb::ReadCheck>,
         upto: Timestamp,

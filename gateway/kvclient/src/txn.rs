@@ -9,6 +9,7 @@ mod assumed;
 mod behind;
 mod history;
 mod lending;
+mod lock_check;
 mod reuse;
 mod sharing;
 mod together;
@@ -564,8 +565,8 @@ impl Txn {
         self.state.lock().bytes()
     }
 
-    /// The input of the commit; `None` if nothing was written. Rows that were only locked or read
-    /// then need no check, because a read-only transaction serializes at its snapshot.
+    /// The input of the commit; `None` if nothing was written. Rows that were only read then need
+    /// no check, because a read-only transaction serializes at its snapshot.
     pub fn intent(&self) -> Option<Intent> {
         Some(self.intent_at(self.first_written()?))
     }

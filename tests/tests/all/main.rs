@@ -49,6 +49,7 @@ mod limits;
 mod locales;
 mod lock_holders;
 mod losses;
+mod lost_locks;
 mod meanings;
 mod metrics;
 mod migrations;

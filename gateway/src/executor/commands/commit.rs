@@ -77,9 +77,11 @@ impl Executor {
                     Ok(()) => self.commit_open(open).await,
                     Err(error) => Err(error),
                 };
+                // Without writes, a replay would only hide the loss of a lock (rule W7).
                 if let Err(error) = &result
                     && self.replays_after(error)
                     && plain
+                    && before.has_writes()
                 {
                     self.txn.state = State::Block(self.txn.replace_block(&before, token, true));
                     return Err(error.clone());
@@ -227,6 +229,8 @@ impl Executor {
                 && open.txn.assigned_id().is_none()
                 && open.deferred.is_empty()
                 && open.notifications.is_unused()
+                // In the extended protocol, a client may act on its row locks before `Sync`.
+                && (self.situation.is_text || open.txn.row_lock_count() == 0)
         };
         match std::mem::replace(&mut self.txn.state, State::Idle) {
             State::Implicit(open) if has_no_actions && only_reads(&open) => {

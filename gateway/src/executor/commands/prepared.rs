@@ -56,7 +56,7 @@ impl Executor {
         let token = open.token.clone();
         drop(open);
         match result {
-            Err(error) if is_plain && self.replays_after(&error) => {
+            Err(error) if is_plain && txn.has_writes() && self.replays_after(&error) => {
                 self.txn.state = State::Block(self.txn.replace_block(&txn, token, true));
                 Err(error)
             }
