@@ -1,5 +1,5 @@
-//! Checks a data folder before it is written or served. Refuses a folder with foreign files, and
-//! one that belongs to another cluster than the one named.
+//! Checks a data folder before it is written or served. Refuses a folder with foreign files, one
+//! that belongs to another cluster than the one named, and a secure one without certificates.
 
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::{fs, io};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use quorate_proto::pb::{node_request, node_response};
-use quorate_proto::{NodeService, pb};
+use quorate_proto::{NodeService, pb, tls};
 
 use super::config::Start;
 use super::open_error::OpenError;
@@ -20,9 +20,11 @@ pub(super) const ROWS: &str = "rows";
 pub(super) const RAFT: &str = "raft";
 /// Where snapshots are put together.
 pub(super) const SNAPSHOTS: &str = "snapshots";
+/// The empty file that marks the folder of a node that has run in a secure cluster.
+pub(super) const SECURE: &str = "secure";
 /// What may lie in a folder in which no node has begun yet: what a node makes there itself, a
 /// demo's ballast, and what file systems put at their root.
-const NOT_FOREIGN: [&str; 5] = [ROWS, RAFT, SNAPSHOTS, "ballast", "lost+found"];
+const NOT_FOREIGN: [&str; 6] = [ROWS, RAFT, SNAPSHOTS, SECURE, "ballast", "lost+found"];
 
 /// The timeout for the seeds to report their cluster.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -68,6 +70,22 @@ pub(super) fn make(dir: &Path) -> Result<(), OpenError> {
         fs::File::open(fs::canonicalize(dir)?.parent().unwrap_or(dir))?.sync_all()
     });
     made.map_err(|e| OpenError::System(format!("{}: {e}", dir.display())))
+}
+
+/// Marks the folder of a secure node durably, and refuses a marked one without certificates.
+///
+/// # Errors
+/// [`OpenError::NeedsCertificates`], [`OpenError::System`].
+pub(super) fn keep_secure(dir: &Path) -> Result<(), OpenError> {
+    let system = |e: io::Error| OpenError::System(format!("{}: {e}", dir.display()));
+    let mark = dir.join(SECURE);
+    match (tls::node_certs(), mark.try_exists().map_err(system)?) {
+        (None, true) => Err(OpenError::NeedsCertificates(dir.to_owned())),
+        (Some(certs), false) if !certs.is_open() => {
+            fs::File::create(mark).and_then(|_| fs::File::open(dir)?.sync_all()).map_err(system)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Asks the seeds which cluster they are of; the first answer counts. Seeds that are silent prove

@@ -126,6 +126,9 @@ impl Node {
             }
             data_dir::make(dir)?;
         }
+        if let Storage::Folder(dir) = &config.storage {
+            data_dir::keep_secure(dir)?;
+        }
         let early = config.clone();
         let opened = runtime::blocking(config.workers_as_tasks, move || open_storage(&early)).await;
         let opened = opened.ok_or_else(|| OpenError::System("opening panicked".into()))??;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_proto::NodeId;
 
+use super::data_dir::SECURE;
 use crate::engine::EngineError;
 use crate::log::LogError;
 
@@ -17,6 +18,13 @@ pub enum OpenError {
     /// The folder is empty, and neither bootstrap nor join was requested.
     #[error("the data folder {0} holds no node: say --bootstrap to begin a cluster or --join")]
     NoNode(String),
+    /// The node has run with certificates, and has none now.
+    #[error(
+        "the data folder {} belongs to a secure cluster: start the node with --certs-dir. To run \
+         it without certificates, delete the file `{SECURE}` in that folder",
+        .0.display()
+    )]
+    NeedsCertificates(PathBuf),
     /// The folder was written by a newer release.
     #[error(
         "the data folder has format {found}, this release reads up to format {known}: \
