@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use pgwire::messages::startup::SecretKey;
 use quorate_proto::NodeId;
 use tokio::sync::Notify;
 
@@ -96,10 +95,10 @@ impl CancelRegistry {
 
     /// Cancels the session's statement if the secret is right, and is silent otherwise, like
     /// Postgres.
-    pub fn cancel(&self, pid: i32, secret: &SecretKey) {
+    pub fn cancel(&self, pid: i32, secret: i32) {
         let sessions = self.sessions.lock();
         if let Some(entry) = sessions.by_pid.get(&pid)
-            && SecretKey::I32(entry.secret).eq_value(secret)
+            && entry.secret == secret
         {
             // If the session cannot be interrupted right now, it notices the request soon after.
             entry.cancel();
@@ -161,9 +160,9 @@ mod tests {
         let waiting = cancelled.notified();
         tokio::pin!(waiting);
         waiting.as_mut().enable();
-        registry.cancel(session.pid, &SecretKey::I32(8));
+        registry.cancel(session.pid, 8);
         assert!(futures::poll!(waiting.as_mut()).is_pending());
-        registry.cancel(session.pid, &SecretKey::I32(7));
+        registry.cancel(session.pid, 7);
         assert!(futures::poll!(waiting.as_mut()).is_ready());
         drop(session);
         assert!(registry.is_empty());

@@ -164,6 +164,9 @@ impl ClusterSessions {
             ..Default::default()
         };
         match *request {
+            pb::SessionsRequest { pid: Some(pid), cancel_secret: Some(secret), .. } => {
+                self.registry.cancel(pid, secret);
+            }
             pb::SessionsRequest { statements: true, .. } => {
                 answer.statements = self.registry.statements.costliest()
             }
@@ -189,6 +192,18 @@ impl ClusterSessions {
             _ => answer.sessions = self.ask_here(request).into_iter().map(to_pb).collect(),
         }
         answer
+    }
+
+    /// Passes a client's cancel request to the node of its session, which checks the secret. It
+    /// has no signal, so a release that does not know the secret cancels nothing.
+    pub(crate) async fn cancel(&self, pid: i32, secret: i32) {
+        let request = pb::SessionsRequest {
+            pid: Some(pid),
+            cancel_secret: Some(secret),
+            ..Default::default()
+        };
+        self.answer(&request);
+        self.ask_others(request).await;
     }
 
     /// The answers of all nodes that answer in time.

@@ -35,7 +35,8 @@ use crate::Gateway;
 use crate::config::{ACCEPT_RETRY_PAUSE, CLOSE_TIMEOUT, STARTUP_TIMEOUT};
 use crate::executor::{Hello, Notice, Status, system_count};
 use crate::monitor::audit::Event;
-use crate::monitor::cancel::{CancelRegistry, Registration};
+use crate::monitor::cancel::Registration;
+use crate::monitor::sessions::ClusterSessions;
 use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
@@ -93,7 +94,7 @@ pub async fn refuse_all(listener: &TcpListener) {
             let _seat = seat;
             let error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node has no cluster yet")
                 .with_hint("`quorate init` creates a new one.");
-            if let Ok(Some((mut wire, _))) = begin(socket, &CancelRegistry::default()).await {
+            if let Ok(Some((mut wire, _))) = begin(socket, None).await {
                 // The client may have left.
                 let _ = startup::reject(&mut wire, &error).await;
             }
@@ -117,7 +118,7 @@ async fn ended(gateway: &Gateway, sessions: &TaskTracker) {
 /// Reads up to the startup packet; a client may also begin with encryption at once.
 async fn begin(
     socket: TcpStream,
-    cancels: &CancelRegistry,
+    sessions: Option<&ClusterSessions>,
 ) -> Result<Option<(Wire, Hello)>, (Option<Wire>, WireError)> {
     let lost = |error: std::io::Error| (None, error.into());
     let link = match tls::node_certs() {
@@ -130,7 +131,7 @@ async fn begin(
         }
         _ => Link::Plain(socket),
     };
-    startup::receive(Wire::new(link), cancels).await
+    startup::receive(Wire::new(link), sessions).await
 }
 
 fn open_to_all() -> Notice {
@@ -177,7 +178,7 @@ async fn serve_one(
     let late = stopping.has_reached(Stage::Draining);
     socket.set_nodelay(true)?;
     let (address, server) = (socket.peer_addr().ok(), socket.local_addr().ok());
-    let received = begin(socket, &gateway.cancels);
+    let received = begin(socket, Some(&gateway.sessions));
     let received = tokio::select! {
         received = runtime::within(STARTUP_TIMEOUT, received) => received,
         () = stopping.reached(Stage::Draining), if !late => return Ok(()),

@@ -14,6 +14,7 @@ use super::reply;
 use super::wire::{Phase, Wire, WireError};
 use crate::executor::Hello;
 use crate::monitor::cancel::{CancelRegistry, Registration};
+use crate::monitor::sessions::ClusterSessions;
 
 /// Encryption requests a client may try before it must start.
 const ENCRYPTION_REQUESTS_MAX: usize = 2;
@@ -27,7 +28,7 @@ const MINOR_VERSION: u16 = 0;
 /// The error comes with the connection on which it can be reported, if there is one.
 pub async fn receive(
     mut wire: Wire,
-    cancels: &CancelRegistry,
+    sessions: Option<&ClusterSessions>,
 ) -> Result<Option<(Wire, Hello)>, (Option<Wire>, WireError)> {
     let mut requests = 0;
     loop {
@@ -49,7 +50,10 @@ pub async fn receive(
                 wire.refuse_encryption().await.map_err(lost)?;
             }
             PgWireFrontendMessage::CancelRequest(request) => {
-                cancels.cancel(request.pid, &request.secret_key);
+                // Clients wait for the end of this connection before their next statement.
+                if let Some((sessions, secret)) = sessions.zip(request.secret_key.as_i32()) {
+                    sessions.cancel(request.pid, secret).await;
+                }
                 return Ok(None);
             }
             PgWireFrontendMessage::Startup(startup) => {

@@ -10,6 +10,7 @@ mod backup;
 mod browser;
 mod buckets;
 mod bundle;
+mod cancel_requests;
 mod certificates;
 mod clocks;
 mod column_cache;
