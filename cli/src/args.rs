@@ -181,10 +181,14 @@ pub struct StartArgs {
     /// or a password [default: open]
     #[arg(long, env = "QUORATE_CERTS_DIR", value_name = "FOLDER")]
     pub certs_dir: Option<PathBuf>,
-    /// Also accept unencrypted connections and require no passwords, while the nodes of an open
+    /// Also accept unencrypted connections and roles without a password, while the nodes of an open
     /// cluster get their certificates one by one
     #[arg(long, env = "QUORATE_STILL_OPEN", requires = "certs_dir")]
     pub still_open: bool,
+    /// Without --certs-dir, listen on other addresses than loopback. Everybody who reaches them
+    /// can read and change all data
+    #[arg(long, env = "QUORATE_INSECURE")]
+    pub insecure: bool,
     /// With --certs-dir, for a new cluster: file with the password of the first user, quorate
     /// [default: none after `quorate init`; with --bootstrap one is generated and printed]
     #[arg(long, env = "QUORATE_PASSWORD_FILE", value_name = "FILE")]

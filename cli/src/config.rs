@@ -54,6 +54,8 @@ pub struct StartConfig {
     pub certs_dir: Option<PathBuf>,
     /// Whether unencrypted connections are accepted too.
     pub still_open: bool,
+    /// Whether a node without certificates may listen beyond loopback.
+    pub insecure: bool,
     /// File with the first user's password.
     pub password_file: Option<PathBuf>,
     /// The file that records logins, schema changes and denials.
@@ -142,6 +144,8 @@ struct File {
     certs_dir: Option<PathBuf>,
     #[serde(default)]
     still_open: bool,
+    #[serde(default)]
+    insecure: bool,
     password_file: Option<PathBuf>,
     audit_log: Option<PathBuf>,
     otlp_endpoint: Option<String>,
@@ -224,6 +228,7 @@ impl StartConfig {
             bootstrap: args.bootstrap || (file.bootstrap && join.is_empty()),
             certs_dir: args.certs_dir.or(file.certs_dir),
             still_open: args.still_open || file.still_open,
+            insecure: args.insecure || file.insecure,
             password_file: args.password_file.or(file.password_file),
             audit_log: args.audit_log.or(file.audit_log),
             traces: traces(

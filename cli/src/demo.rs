@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::args::DemoArgs;
 use crate::clock;
 use crate::output::say;
-use crate::process::stop_signal;
+use crate::process::{private_folder, random_word, stop_signal};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
 /// Block cache of all nodes together.
@@ -37,6 +37,8 @@ pub struct Cluster {
     nodes: Vec<Serving>,
     /// The URL of the first node's console, if it has one.
     console: Option<String>,
+    /// The password without which no client gets in, if there is one.
+    password: Option<String>,
     /// Whether the folder had no data at the start.
     is_new: bool,
     _removed_at_the_end: Option<TempDir>,
@@ -47,7 +49,7 @@ pub struct Cluster {
 /// # Errors
 /// [`ServeError`]
 pub async fn run(args: DemoArgs) -> Result<u8, ServeError> {
-    let cluster = Cluster::start(&args, true).await?;
+    let cluster = Cluster::start(&args, None).await?;
     cluster.wait_for_replicas().await;
     let code = serve(&args, &cluster).await;
     cluster.end().await;
@@ -55,16 +57,35 @@ pub async fn run(args: DemoArgs) -> Result<u8, ServeError> {
 }
 
 impl Cluster {
-    /// The SQL URL of the first node.
+    /// The SQL URL of the first node, with the password if there is one.
     pub fn url(&self) -> String {
-        self.nodes[0].url()
+        let url = self.nodes[0].url();
+        match &self.password {
+            Some(password) => url.replacen('@', &format!(":{password}@"), 1),
+            None => url,
+        }
     }
 
-    /// Starts the nodes.
+    /// Starts a temporary cluster that only this process can use. It has no console, and a random
+    /// password that holds whatever roles and rules are loaded into it.
     ///
     /// # Errors
     /// [`ServeError`]
-    pub async fn start(args: &DemoArgs, has_console: bool) -> Result<Self, ServeError> {
+    pub async fn private(nodes: u32) -> Result<Self, ServeError> {
+        let args = DemoArgs {
+            nodes,
+            data_dir: None,
+            sql_port: 0,
+            http_port: 0,
+            max_clock_offset: None,
+            no_shell: true,
+        };
+        Self::start(&args, Some(random_word())).await
+    }
+
+    async fn start(args: &DemoArgs, password: Option<String>) -> Result<Self, ServeError> {
+        let verifier = password.as_deref().map(quorate_gateway::pg::login::verifier_of).transpose();
+        let verifier = verifier.map_err(|error| ServeError::NotSet(error.to_string()))?;
         if let Some(offset) = args.max_clock_offset {
             check_max_clock_offset(offset).map_err(OpenError::ClockOffset)?;
         }
@@ -72,7 +93,7 @@ impl Cluster {
         let (folder, temporary) = match &args.data_dir {
             Some(folder) => (folder.clone(), None),
             None => {
-                let temporary = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
+                let temporary = private_folder("quorate-demo-", &std::env::temp_dir())?;
                 (temporary.path().to_path_buf(), Some(temporary))
             }
         };
@@ -82,7 +103,7 @@ impl Cluster {
         quorate_planner::rows::plan::expect_column_cache(CACHE_BYTES / 2);
         let cache = BlockCache::new(CACHE_BYTES);
         let (mut nodes, mut http, mut console) = (Vec::new(), None, None);
-        if has_console {
+        if password.is_none() {
             let listener = listen("HTTP", &format!("127.0.0.1:{}", args.http_port)).await?;
             console = Some(format!("http://{}/", listener.local_addr()?));
             http = Some(listener);
@@ -96,10 +117,11 @@ impl Cluster {
             config.sql_addr = sql.local_addr()?.to_string();
             config.replication_factor = replication_factor(args.nodes as usize);
             let console = Some(quorate_console::Config::default());
-            let listeners = Listeners { sql, rpc: None, http: http.take(), console };
+            let sole_verifier = verifier.as_deref().map(Arc::from);
+            let listeners = Listeners { sql, rpc: None, http: http.take(), console, sole_verifier };
             nodes.push(Serving::start(config, listeners).await?);
         }
-        Ok(Self { folder, nodes, console, is_new, _removed_at_the_end: temporary })
+        Ok(Self { folder, nodes, console, password, is_new, _removed_at_the_end: temporary })
     }
 
     /// Waits until every range has a leader and all its replicas. A new cluster begins with one

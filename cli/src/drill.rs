@@ -11,9 +11,10 @@ use quorate_gateway::DATABASE;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
-use crate::args::{DemoArgs, DrillArgs};
+use crate::args::DrillArgs;
 use crate::demo::Cluster;
 use crate::output::say;
+use crate::process::unless_stopped;
 use crate::serving::ServeError;
 
 /// Rows are compared as text, so both sessions print values the same way, whatever defaults their
@@ -50,6 +51,9 @@ pub enum DrillError {
     /// A server cannot be reached.
     #[error("{0}")]
     Connect(#[from] BenchError),
+    /// SIGTERM or SIGINT has ended it.
+    #[error("interrupted")]
+    Interrupted,
     /// An invalid URL.
     #[error("--against: {0}")]
     Url(String),
@@ -171,18 +175,10 @@ pub async fn run(args: DrillArgs) -> Result<u8, DrillError> {
         // A wrong address fails before the restore, which can take long.
         connect(source).await?;
     }
-    let scratch = DemoArgs {
-        nodes: args.nodes,
-        data_dir: None,
-        sql_port: 0,
-        http_port: 0,
-        max_clock_offset: None,
-        no_shell: true,
-    };
-    let cluster = Cluster::start(&scratch, false).await?;
-    let result = restore_and_compare(&args, &cluster, source.as_ref()).await;
+    let cluster = Cluster::private(args.nodes).await?;
+    let result = unless_stopped(restore_and_compare(&args, &cluster, source.as_ref())).await;
     cluster.end().await;
-    result.map(|is_equal| u8::from(!is_equal))
+    result.ok_or(DrillError::Interrupted)?.map(|is_equal| u8::from(!is_equal))
 }
 
 /// Whether everything in the backup equals the source, if there is one.

@@ -45,6 +45,9 @@ pub enum ExportError {
     /// The node has rows, but not the catalog that describes them.
     #[error("the node has no replica of the definitions, so its rows cannot be exported")]
     NoDefinitions,
+    /// SIGTERM or SIGINT has ended it.
+    #[error("interrupted")]
+    Interrupted,
 }
 
 /// Copies a folder. RocksDB never changes its tables, so they are linked where that is possible.
@@ -100,8 +103,12 @@ async fn reopen(node: Arc<Node>, config: &NodeConfig) -> Result<Arc<Node>, OpenE
 /// # Errors
 /// [`ExportError`]
 pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
+    process::unless_stopped(Box::pin(export(args))).await.ok_or(ExportError::Interrupted)?
+}
+
+async fn export(args: ExportArgs) -> Result<(), ExportError> {
     let parent = args.work_dir.unwrap_or_else(std::env::temp_dir);
-    let copy = tempfile::Builder::new().prefix("quorate-export-").tempdir_in(parent)?;
+    let copy = process::private_folder("quorate-export-", &parent)?;
     let (id, disk) = copy_node(&args.data_dir, copy.path())?;
     let storage = Storage::Open(disk);
     let network = LocalNetwork::new();

@@ -142,8 +142,10 @@ fn exit_code(error: &ServeError) -> u8 {
         ServeError::Open(
             OpenError::OtherClockOffset { .. }
             | OpenError::ClockOffset(_)
-            | OpenError::FormatPassed { .. },
-        ) => USAGE,
+            | OpenError::FormatPassed { .. }
+            | OpenError::NeedsCertificates(_),
+        )
+        | ServeError::Exposed { .. } => USAGE,
         _ => FAILED,
     }
 }

@@ -3,9 +3,13 @@
 #![expect(clippy::disallowed_methods, reason = "runtime module: it owns the process's tasks")]
 
 use std::ffi::OsString;
+use std::fs::Permissions;
 use std::future::Future;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -59,6 +63,15 @@ pub fn random_word() -> String {
     bytes.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
 }
 
+/// Creates a temporary folder that no other user of the machine can enter.
+///
+/// # Errors
+/// The system refuses.
+pub fn private_folder(prefix: &str, parent: &Path) -> std::io::Result<TempDir> {
+    let mode = Permissions::from_mode(0o700);
+    tempfile::Builder::new().prefix(prefix).permissions(mode).tempdir_in(parent)
+}
+
 /// Ignores SIGHUP from now on. A closing terminal sends it, and so do tools that want a server to
 /// reopen its logs and certificates. Quorate has no log files, and reloads certificates when they
 /// change.
@@ -84,6 +97,17 @@ pub async fn stop_signal() -> std::io::Result<()> {
         _ = int.recv() => {}
     }
     Ok(())
+}
+
+/// Runs work that has a temporary folder. SIGTERM or SIGINT drops it, which removes the folder, and
+/// the result is `None`.
+pub async fn unless_stopped<T>(work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        // The handlers are installed before the work begins.
+        biased;
+        Ok(()) = stop_signal() => None,
+        done = work => Some(done),
+    }
 }
 
 /// As many open files as the system lets us have: every session and every SST file is one.

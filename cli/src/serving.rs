@@ -34,6 +34,18 @@ pub enum ServeError {
         /// The operating system's error.
         why: std::io::Error,
     },
+    /// Other machines could reach a node that has no certificates.
+    #[error(
+        "{addr} ({what}) is no loopback address, and the node has no certificates. Secure it with \
+         --certs-dir, or pass --insecure (QUORATE_INSECURE=true) to give everybody who reaches \
+         it full access"
+    )]
+    Exposed {
+        /// SQL, RPC or HTTP.
+        what: &'static str,
+        /// The address asked for.
+        addr: String,
+    },
     /// The certificates cannot be used.
     #[error("{0}")]
     Certs(#[from] CertError),
@@ -83,6 +95,8 @@ pub struct Listeners {
     pub http: Option<TcpListener>,
     /// The settings of the console, if there is one.
     pub console: Option<quorate_console::Config>,
+    /// The verifier of the one password that admits clients, in place of all roles' credentials.
+    pub sole_verifier: Option<Arc<str>>,
 }
 
 /// Where in the data folder queries and transactions put what does not fit into memory.
@@ -184,7 +198,8 @@ impl Serving {
             });
             (task, stop)
         });
-        let serve = quorate_gateway::pg::serve(gateway.clone(), listeners.sql);
+        let serve =
+            quorate_gateway::pg::serve(gateway.clone(), listeners.sql, listeners.sole_verifier);
         let sessions = process::spawn(serve);
         let duties = Duties::start(&gateway);
         let mut others =
@@ -210,7 +225,7 @@ impl Serving {
         Ok(Self { node, sql_addr, sessions, gateway, rpc, duties, others })
     }
 
-    /// Whether clients are admitted without authentication.
+    /// Whether the node takes connections without TLS.
     pub fn is_open(&self) -> bool {
         self.gateway.is_open()
     }

@@ -10,6 +10,7 @@ use quorate_shard::disk::Reserve;
 use quorate_shard::engine::BlockCache;
 use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::{Newcomer, Start, Storage};
+use tokio::net::TcpListener;
 
 use crate::clock;
 use crate::config::StartConfig;
@@ -56,6 +57,20 @@ async fn first_password(serving: &Serving, file: Option<&Path>) -> Result<(), Se
     Ok(())
 }
 
+/// Listens at an address. Without certificates, any other than loopback needs `--insecure`.
+async fn listen_safely(
+    config: &StartConfig,
+    what: &'static str,
+    addr: &str,
+) -> Result<TcpListener, ServeError> {
+    let listener = listen(what, addr).await?;
+    let is_local = listener.local_addr()?.ip().to_canonical().is_loopback();
+    match is_local || config.certs_dir.is_some() || config.insecure {
+        true => Ok(listener),
+        false => Err(ServeError::Exposed { what, addr: addr.to_owned() }),
+    }
+}
+
 /// Serves until SIGTERM or SIGINT, then drains.
 ///
 /// # Errors
@@ -72,10 +87,10 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     if let Some(path) = &config.audit_log {
         quorate_gateway::audit::write_to(path).map_err(|e| ServeError::Audit(path.clone(), e))?;
     }
-    let sql = listen("SQL", &config.sql_addr).await?;
-    let rpc = listen("RPC", &config.rpc_addr).await?;
+    let sql = listen_safely(&config, "SQL", &config.sql_addr).await?;
+    let rpc = listen_safely(&config, "RPC", &config.rpc_addr).await?;
     let http = match &config.http_addr {
-        Some(addr) => Some(listen("HTTP", addr).await?),
+        Some(addr) => Some(listen_safely(&config, "HTTP", addr).await?),
         None => None,
     };
     let sql_addr = sql.local_addr()?.to_string();
@@ -92,7 +107,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
         }
         (&mut stopped).await
     };
-    let listeners = Listeners { sql, rpc: Some(rpc), http, console };
+    let listeners = Listeners { sql, rpc: Some(rpc), http, console, sole_verifier: None };
     let serving = tokio::select! {
         serving = Serving::start(node, listeners) => serving?,
         stopped = stopped_waiting => return Ok(stopped?),

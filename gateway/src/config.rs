@@ -22,7 +22,7 @@ pub const LOGIN_PAUSE_MIN: Duration = Duration::from_millis(100);
 pub const LOGIN_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long a failed login counts towards that delay.
 pub const LOGIN_FAILURE_TTL: Duration = Duration::from_secs(600);
-/// How long a login to an open cluster waits for the node's first catalog.
+/// How long a login waits for the node's first catalog.
 pub const LOGIN_CATALOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 // Statements

@@ -214,7 +214,7 @@ impl Gateway {
         Box::pin(self.schema.collect_garbage(&*self.markers, searches))
     }
 
-    /// Whether the cluster admits every client without authentication, with all rights.
+    /// Whether the node takes connections without TLS, and admits roles that have no password.
     pub fn is_open(&self) -> bool {
         tls::node_certs().is_none_or(|certs| certs.is_open())
     }

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use quorate_gateway::DATABASE;
 use quorate_gateway::executor::Hello;
 use quorate_gateway::http::Peer;
-use quorate_gateway::pg::login::Login;
+use quorate_gateway::pg::login::{Login, needs_no_login};
 use quorate_gateway::session::local::LocalSession;
 use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::error::{SqlError, SqlState};
@@ -67,14 +67,19 @@ impl Console {
         self.gateway.kv().clock().monotonic()
     }
 
-    /// The role and the database of a request.
-    fn caller(&self, headers: &HeaderMap, peer: &Peer) -> Result<(String, String), SqlError> {
-        if self.gateway.is_open() {
-            return Ok((FIRST_NAME.to_owned(), DATABASE.to_owned()));
+    /// The login of a request; `None` if it may act as the first role in this database without one.
+    async fn caller(
+        &self,
+        headers: &HeaderMap,
+        peer: &Peer,
+        database: &str,
+    ) -> Result<Option<Login>, SqlError> {
+        if needs_no_login(&self.gateway, peer, database).await? {
+            return Ok(None);
         }
         let login = self.logins.find(token_in(headers), self.now());
         match login.filter(|login| login.is_valid(&self.gateway, peer)) {
-            Some(login) => Ok((login.user, login.database)),
+            Some(login) => Ok(Some(login)),
             None => Err(SqlError::new(SqlState::INVALID_AUTHORIZATION, "log in first")),
         }
     }
@@ -85,10 +90,11 @@ pub(crate) async fn identity(
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
 ) -> Answer {
-    let (gateway, (user, _)) = (&console.gateway, console.caller(&headers, &peer)?);
-    let node = gateway.kv().sender().connector().this_node().map(|node| node.0);
+    let login = console.caller(&headers, &peer, DATABASE).await?;
+    let user = login.as_ref().map_or(FIRST_NAME, |login| &login.user);
+    let node = console.gateway.kv().sender().connector().this_node().map(|node| node.0);
     let version = env!("CARGO_PKG_VERSION");
-    Ok(Json(json!({ "user": user, "open": gateway.is_open(), "node": node, "version": version })))
+    Ok(Json(json!({ "user": user, "open": login.is_none(), "node": node, "version": version })))
 }
 
 #[derive(Deserialize)]
@@ -116,7 +122,7 @@ pub(crate) async fn log_out(State(console): State<Arc<Console>>, headers: Header
 pub(crate) struct Request {
     #[serde(flatten)]
     statement: Statement,
-    /// Counts only in an open cluster. Elsewhere the login has named the database.
+    /// Counts only without a login, which names its own database.
     database: Option<String>,
 }
 
@@ -126,8 +132,11 @@ pub(crate) async fn run(
     headers: HeaderMap,
     Json(Request { statement, database: chosen }): Json<Request>,
 ) -> Answer {
-    let (user, database) = console.caller(&headers, &peer)?;
-    let database = chosen.filter(|_| console.gateway.is_open()).unwrap_or(database);
+    let chosen = chosen.unwrap_or_else(|| DATABASE.to_owned());
+    let (user, database) = match console.caller(&headers, &peer, &chosen).await? {
+        Some(login) => (login.user, login.database),
+        None => (FIRST_NAME.to_owned(), chosen),
+    };
     let text = statement.text().ok_or_else(|| SqlError::syntax("an id is a number"))?;
     let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let mut session = LocalSession::open(&console.gateway, Hello { user, database, settings })?;

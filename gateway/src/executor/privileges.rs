@@ -1,7 +1,7 @@
 //! Privilege checks. A session acts as the role it logged in as, or as another that it is a member
 //! of (`SET ROLE`). Every plan, command and schema change is checked here before it runs.
 //!
-//! An open cluster admits every client, and a user name that is not a role acts as the first role.
+//! A new open cluster admits a user name that is not a role, which then acts as the first role.
 
 use std::sync::Arc;
 

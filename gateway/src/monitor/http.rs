@@ -41,6 +41,8 @@ pub struct Peer {
     pub address: SocketAddr,
     /// The identity in its cluster certificate.
     pub identity: Option<Identity>,
+    /// Whether its connection uses TLS.
+    pub is_encrypted: bool,
 }
 
 /// A listener of TLS connections for the HTTP server.
@@ -53,11 +55,12 @@ impl Listener for Encrypted {
     async fn accept(&mut self) -> (Link, Peer) {
         let (link, address) = self.0.next().await;
         let identity = link.peer();
-        (link, Peer { address, identity })
+        let is_encrypted = link.is_encrypted();
+        (link, Peer { address, identity, is_encrypted })
     }
 
     fn local_addr(&self) -> std::io::Result<Peer> {
-        Ok(Peer { address: self.0.addr(), identity: None })
+        Ok(Peer { address: self.0.addr(), identity: None, is_encrypted: true })
     }
 }
 
@@ -69,7 +72,7 @@ impl Connected<IncomingStream<'_, Encrypted>> for Peer {
 
 impl Connected<IncomingStream<'_, TcpListener>> for Peer {
     fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
-        Self { address: *stream.remote_addr(), identity: None }
+        Self { address: *stream.remote_addr(), identity: None, is_encrypted: false }
     }
 }
 

@@ -1,5 +1,6 @@
-//! Authentication. In a closed cluster a client must use TLS, and authenticates with a cluster
-//! certificate in the role's name or with the role's password, as the `hba` rules require.
+//! Authentication, with a cluster certificate in the role's name or with the role's password, as
+//! the `hba` rules require. A closed cluster requires TLS. An open one without rules admits a role
+//! that has no password.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -13,9 +14,10 @@ use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::roles::hba::{Client, HBA, Method, Rules};
-use quorate_planner::catalog::roles::{FIRST, FIRST_NAME, RoleDef};
+use quorate_planner::catalog::roles::{Access, FIRST, FIRST_NAME, RoleDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::{Identity, NODE};
+pub use quorate_services::scram::proof_of as verifier_of;
 use quorate_services::scram::{self, Binding, Exchange};
 
 use super::wire::{Phase, Wire, WireError};
@@ -106,7 +108,29 @@ fn refused(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_AUTHORIZATION, message)
 }
 
-/// Authenticates a client.
+/// Waits for the node's first catalog, without which it knows no role, rule or setting.
+async fn await_catalog(gateway: &Gateway) -> Result<(), SqlError> {
+    let detail = match runtime::within(LOGIN_CATALOG_TIMEOUT, gateway.catalog().loaded()).await {
+        Some(Ok(())) if gateway.is_open() => return Ok(()),
+        Some(Ok(())) => return gateway.ready().await,
+        Some(Err(error)) => error.message.clone(),
+        None => String::from("The range of the catalog does not answer."),
+    };
+    Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node has not read the catalog yet")
+        .with_detail(detail)
+        .with_hint("Start a majority of the nodes. `quorate admin status` shows them."))
+}
+
+fn unknown_role(gateway: &Gateway, user: &str) -> SqlError {
+    let error = refused(format!("role \"{user}\" does not exist"));
+    match gateway.is_open() {
+        true => error.with_hint(format!("Connect as {FIRST_NAME}, and create the role.")),
+        false => error,
+    }
+}
+
+/// Authenticates a client, and returns its role. An open cluster admits a name that is no role,
+/// until its users restrict the logins.
 ///
 /// # Errors
 /// `28000`, `28P01`; `57P03` while the roles are not known.
@@ -115,40 +139,81 @@ pub async fn check(
     wire: &mut Wire,
     hello: &Hello,
     from: Option<IpAddr>,
-) -> Result<(), Refusal> {
+    sole_verifier: Option<&str>,
+) -> Result<Option<ObjectId>, Refusal> {
     let user = hello.user.as_str();
-    if gateway.is_open() {
-        // A node that has just started does not know roles and defaults yet. If it cannot load them
-        // it admits the client anyway, whose statements then report the problem.
-        let _ = runtime::within(LOGIN_CATALOG_TIMEOUT, gateway.catalog().loaded()).await;
-        let catalog = gateway.catalog().current();
-        return match catalog.access().role_named(user) {
-            Some(role) => may_log_in(role).map_err(Refusal::Rejected),
-            None => Ok(()),
-        };
-    }
-    if !wire.is_encrypted() {
+    let is_encrypted = wire.is_encrypted();
+    if !is_encrypted && !gateway.is_open() {
         let error = refused(String::from("this cluster takes encrypted connections only"));
         return Err(error.with_hint("Connect with sslmode=verify-full or sslmode=require.").into());
     }
-    gateway.ready().await?;
+    await_catalog(gateway).await?;
     let catalog = gateway.catalog().current();
-    let role = catalog.access().role_named(user).cloned();
-    if needs_password(gateway, (user, &hello.database), from, wire.peer())? {
-        let valid = role.as_deref().filter(|role| !has_expired(gateway, role));
-        let kept = valid.and_then(|role| role.password.as_deref());
+    let access = catalog.access();
+    let role = access.role_named(user);
+    let client = Client { database: &hello.database, user, address: from, is_encrypted };
+    if sole_verifier.is_some() || needs_password(gateway, access, client, wire.peer())? {
+        let valid = role.filter(|role| !has_expired(gateway, role));
+        let kept = sole_verifier.or(valid.and_then(|role| role.password.as_deref()));
         // A secret that is the same on all nodes and unknown to clients.
-        let first = catalog.access().role(FIRST).and_then(|first| first.password.as_deref());
+        let first = access.role(FIRST).and_then(|first| first.password.as_deref());
         let (exchange, proof) =
             ask_for_proof(wire, (user, kept, first.unwrap_or_default())).await?;
         let signature = attempt(gateway, from, user, async { exchange.finish(&proof) }).await?;
         let last = Authentication::SASLFinal(signature.into_bytes().into());
         wire.put(&PgWireBackendMessage::Authentication(last))?;
     }
-    match &role {
-        Some(role) => Ok(may_log_in(role)?),
-        None => Err(refused(format!("role \"{user}\" does not exist")).into()),
+    match role {
+        Some(role) => Ok(may_log_in(role).map(|()| Some(role.id))?),
+        // A damaged row may be that of a role.
+        None if gateway.is_open()
+            && !access.restricts_logins()
+            && catalog.damaged().next().is_none() =>
+        {
+            Ok(None)
+        }
+        None => Err(unknown_role(gateway, user).into()),
     }
+}
+
+/// Opens the session of a client that [`check`] has admitted as `role`.
+///
+/// # Errors
+/// `28000` if the name has lost that role meanwhile; else as [`Session::open`].
+pub(super) fn open_session(
+    gateway: &Arc<Gateway>,
+    hello: Hello,
+    role: Option<ObjectId>,
+) -> Result<Session, SqlError> {
+    let user = hello.user.clone();
+    let session = Session::open(gateway.clone(), hello)?;
+    match gateway.catalog().current().access().role_named(&user).map(|role| role.id) == role {
+        true => Ok(session),
+        false => Err(refused(format!("role \"{user}\" has changed during the login"))),
+    }
+}
+
+/// Whether an open cluster admits an HTTP client as the first role, without a login.
+///
+/// # Errors
+/// `57P03` while the roles are not known.
+pub async fn needs_no_login(
+    gateway: &Gateway,
+    peer: &Peer,
+    database: &str,
+) -> Result<bool, SqlError> {
+    if !gateway.is_open() {
+        return Ok(false);
+    }
+    await_catalog(gateway).await?;
+    let catalog = gateway.catalog().current();
+    let client = http_client(peer, FIRST_NAME, database);
+    let needs_password = needs_password(gateway, catalog.access(), client, None);
+    Ok(catalog.access().role_named(FIRST_NAME).is_some() && matches!(needs_password, Ok(false)))
+}
+
+fn http_client<'a>(peer: &Peer, user: &'a str, database: &'a str) -> Client<'a> {
+    Client { database, user, address: Some(peer.address.ip()), is_encrypted: peer.is_encrypted }
 }
 
 /// Checks a password, with the pauses that follow failures. `check` returns `None` for a wrong one.
@@ -198,10 +263,12 @@ impl Login {
     ) -> Result<Self, SqlError> {
         let from = Some(peer.address.ip());
         let checking = async {
-            gateway.ready().await?;
-            let role = gateway.catalog().current().access().role_named(&user).cloned();
+            await_catalog(gateway).await?;
+            let catalog = gateway.catalog().current();
+            let role = catalog.access().role_named(&user).cloned();
+            let client = http_client(peer, &user, &database);
             let has_password =
-                needs_password(gateway, (&user, &database), from, peer.identity.clone())?;
+                needs_password(gateway, catalog.access(), client, peer.identity.clone())?;
             if has_password {
                 let valid = role.as_deref().filter(|role| !has_expired(gateway, role));
                 let kept = valid.and_then(|role| role.password.clone());
@@ -209,7 +276,7 @@ impl Login {
                 let check = async { Ok(runtime::compute(verifies).await.ok().flatten()) };
                 attempt(gateway, from, &user, check).await?;
             }
-            let role = role.ok_or_else(|| refused(format!("role \"{user}\" does not exist")))?;
+            let role = role.ok_or_else(|| unknown_role(gateway, &user))?;
             may_log_in(&role)?;
             let user = user.clone();
             let database = database.clone();
@@ -229,10 +296,11 @@ impl Login {
 
     /// Whether the same credentials would admit this client now.
     pub fn is_valid(&self, gateway: &Gateway, peer: &Peer) -> bool {
-        let names = (&*self.user, &*self.database);
-        let from = Some(peer.address.ip());
-        let needs_password = needs_password(gateway, names, from, peer.identity.clone());
-        gateway.catalog().current().access().role_named(&self.user).is_some_and(|role| {
+        let catalog = gateway.catalog().current();
+        let client = http_client(peer, &self.user, &self.database);
+        let needs_password =
+            needs_password(gateway, catalog.access(), client, peer.identity.clone());
+        catalog.access().role_named(&self.user).is_some_and(|role| {
             let has_password = self.has_password && !has_expired(gateway, role);
             (role.id, &role.password) == (self.role.0, &self.role.1)
                 && role.can.login
@@ -244,13 +312,13 @@ impl Login {
 /// Whether the rules require a password from a client; an error if they reject it.
 fn needs_password(
     gateway: &Gateway,
-    (user, database): (&str, &str),
-    address: Option<IpAddr>,
+    access: &Access,
+    client: Client<'_>,
     certificate: Option<Identity>,
 ) -> Result<bool, SqlError> {
-    let catalog = gateway.catalog().current();
-    let access = catalog.access();
-    let certified = access.role_named(user).is_some()
+    let Client { database, user, address, .. } = client;
+    let role = access.role_named(user);
+    let certified = role.is_some()
         && match certificate {
             Some(Identity::Node) => user == FIRST_NAME || user == NODE,
             Some(Identity::User(name)) => name == user,
@@ -258,11 +326,13 @@ fn needs_password(
         };
     // `postgres` is another name of the first database.
     let database = if database == "postgres" { gateway.database() } else { database };
-    let client = Client { database, user, address };
     let method = match access.system.0.get(HBA) {
         // No rule locks out the role that can repair the rules.
         Some(_) if certified && user == FIRST_NAME => Method::Certificate,
-        Some(rules) => Rules::parse(rules)?.method(client, access),
+        Some(rules) => Rules::stored(rules).method(Client { database, ..client }, access),
+        None if gateway.is_open() && role.is_none_or(|role| role.password.is_none()) => {
+            Method::Trust
+        }
         None => Method::Either,
     };
     match method {

@@ -37,17 +37,21 @@ use crate::executor::{Hello, Notice, Status, system_count};
 use crate::monitor::audit::Event;
 use crate::monitor::cancel::Registration;
 use crate::monitor::sessions::ClusterSessions;
-use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
 use crate::shutdown::{Stage, Stopping};
 
 /// Serves until the node stops ([`Gateway::end_sessions`]) and the last session has ended.
-pub fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> BoxFuture<'static, ()> {
+/// With a `sole_verifier`, its password admits a client, and nothing in the catalog does.
+pub fn serve(
+    gateway: Arc<Gateway>,
+    listener: TcpListener,
+    sole_verifier: Option<Arc<str>>,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let sessions = TaskTracker::new();
         tokio::select! {
-            () = accept(&gateway, &listener, &sessions) => {}
+            () = accept(&gateway, &listener, &sessions, sole_verifier) => {}
             () = ended(&gateway, &sessions) => {}
         }
     })
@@ -55,12 +59,18 @@ pub fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> BoxFuture<'static,
 
 /// Accepts connections forever. During shutdown a client may still cancel a statement, and new
 /// clients get an error that gives the reason.
-async fn accept(gateway: &Arc<Gateway>, listener: &TcpListener, sessions: &TaskTracker) {
+async fn accept(
+    gateway: &Arc<Gateway>,
+    listener: &TcpListener,
+    sessions: &TaskTracker,
+    sole_verifier: Option<Arc<str>>,
+) {
     let lobby = Lobby::default();
     loop {
         match listener.accept().await {
             Ok((socket, from)) => {
-                let session = serve_one(gateway.clone(), socket, lobby.enter(from.ip()));
+                let seat = lobby.enter(from.ip());
+                let session = serve_one(gateway.clone(), socket, seat, sole_verifier.clone());
                 let session = async move {
                     if let Err(e) = session.await {
                         tracing::debug!(error = %e, "connection ended");
@@ -168,6 +178,7 @@ async fn serve_one(
     gateway: Arc<Gateway>,
     socket: TcpStream,
     seat: Option<Seat>,
+    sole_verifier: Option<Arc<str>>,
 ) -> Result<(), WireError> {
     if seat.is_none() && !gateway.is_open() {
         let error =
@@ -198,11 +209,12 @@ async fn serve_one(
         Ok(replicates) => replicates,
         Err(error) => return startup::reject(&mut wire, &error).await,
     };
-    let login = login::check(&gateway, &mut wire, &hello, address.map(|from| from.ip()));
+    let from = address.map(|from| from.ip());
+    let login = login::check(&gateway, &mut wire, &hello, from, sole_verifier.as_deref());
     let (user, database) = (&hello.user.clone(), &hello.database.clone());
     let opened = match runtime::within(STARTUP_TIMEOUT, login).await {
         None => return Ok(()),
-        Some(Ok(())) => Session::open(gateway.clone(), hello).and_then(|session| {
+        Some(Ok(role)) => login::open_session(&gateway, hello, role).and_then(|session| {
             replicates.then(|| session.check_replicates()).transpose().map(|_| session)
         }),
         Some(Err(Refusal::Rejected(why))) => Err(why),

@@ -229,7 +229,9 @@ impl Wire {
                 }
                 Message::ErrorResponse(body) => {
                     let error = server_message(body.fields()).map_err(in_words)?;
-                    return Err(format!("{}:  {}", error.severity, error.message));
+                    let hint =
+                        error.hint.map(|hint| format!("\nHINT:  {hint}")).unwrap_or_default();
+                    return Err(format!("{}:  {}{hint}", error.severity, error.message));
                 }
                 Message::ReadyForQuery(body) => {
                     self.state = tx_state(body.status());

@@ -162,7 +162,7 @@ async fn an_interrupted_copy_goes_on_and_verify_names_what_was_planted() {
     moving.run(&["copy"], 0);
     assert!(moving.run(&["verify"], 0).contains("All 4 tables are equal, with 20105 rows"));
 
-    let app = connect(&moving.to.replacen("quorate@", "app@", 1)).await;
+    let app = connect(&moving.to.replacen("quorate@", "app:secret@", 1)).await;
     let facts = "SELECT concat_ws(' ', current_setting('transaction_isolation'), 'a' < 'B',
         (SELECT count(*) FROM item), current_schema)";
     assert_eq!(text(&app, facts).await, "serializable t 20000 a \"b");

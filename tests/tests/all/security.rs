@@ -227,7 +227,9 @@ async fn a_closed_cluster_lets_in_who_proves_who_it_is() {
 async fn an_open_cluster_is_closed_node_by_node() {
     let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
-    let plain = |cluster: &Cluster, node: usize| cluster.url(node);
+    let plain = |cluster: &Cluster, node: usize| {
+        cluster.url(node).replace("quorate@", "quorate:from%20now%20on@")
+    };
     let setup = "CREATE TABLE kept (a int PRIMARY KEY); INSERT INTO kept VALUES (1), (2);
         ALTER ROLE quorate PASSWORD 'from now on'";
     sql(&plain(&cluster, 0), setup).expect("everybody may");
@@ -248,12 +250,11 @@ async fn an_open_cluster_is_closed_node_by_node() {
         let url = plain(&cluster, node);
         let said = sql(&format!("{url}?sslmode=disable"), count).expect_err("it is closed");
         assert!(said.contains("encrypted connections only"), "{said}");
-        let url = url.replace("quorate@", "quorate:from%20now%20on@");
         assert_eq!(sql(&url, count).as_deref(), Ok("2"));
     }
     // One node at most leads the table. The others send it stages, over encrypted connections.
     let distributes = |node: &usize| {
-        let url = plain(&cluster, *node).replace("quorate@", "quorate:from%20now%20on@");
+        let url = plain(&cluster, *node);
         let plan = sql(&url, &format!("SET force_parallel_mode = on; EXPLAIN ANALYZE {count}"));
         plan.expect("it runs").contains("Stages: gather")
     };

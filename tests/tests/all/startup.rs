@@ -17,7 +17,7 @@ pub fn refusal(args: &[&str]) -> String {
 }
 
 /// Like [`refusal`], with another exit code: 2 means wrong settings.
-fn refusal_with(code: i32, args: &[&str]) -> String {
+pub fn refusal_with(code: i32, args: &[&str]) -> String {
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let log_path = folder.path().join("log");
     let log = std::fs::File::create(&log_path).expect("a file can be made");

@@ -5,7 +5,6 @@ use quorate_client::ClientError;
 use quorate_client::queries::identifier;
 
 use super::{Effect, Report, values};
-use crate::args::DemoArgs;
 use crate::demo::Cluster;
 use crate::migrate::args::{SourceArgs, matches};
 use crate::migrate::definitions::{self, Definitions};
@@ -260,15 +259,7 @@ async fn replay(
 }
 
 async fn scratch_cluster() -> Outcome<Cluster> {
-    let scratch = DemoArgs {
-        nodes: 1,
-        data_dir: None,
-        sql_port: 0,
-        http_port: 0,
-        max_clock_offset: None,
-        no_shell: true,
-    };
-    let cluster = Cluster::start(&scratch, false).await;
+    let cluster = Cluster::private(1).await;
     cluster.map_err(|error| MigrateError::Refused(format!("no temporary cluster: {error}")))
 }
 

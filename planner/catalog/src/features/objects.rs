@@ -168,6 +168,8 @@ impl Needs<'_> {
         let RoleDef {
             id: _, name: _, can, sessions_max: _, password: _, valid_until_us: _, member_of,
             defaults, hides_routines, settings: _, comment: _,
+            // A release that ignores it admits every name anyway.
+            outlived_others: _,
         } = role;
         #[rustfmt::skip]
         let Attributes {

@@ -405,7 +405,7 @@ impl Referrer for RoleDef {
             // The upgrade moves these to their databases, and no copy has them.
             defaults: _,
             id: _, name: _, can: _, sessions_max: _, password: _, valid_until_us: _,
-            hides_routines: _, settings: _, comment: _,
+            hides_routines: _, outlived_others: _, settings: _, comment: _,
         } = self;
         member_of.retain_mut(|member| visit(Part::Membership, Target::Role(&mut member.of)));
     }

@@ -37,6 +37,8 @@ pub struct Client<'a> {
     pub user: &'a str,
     /// The client's address.
     pub address: Option<IpAddr>,
+    /// Whether its connection uses TLS.
+    pub is_encrypted: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +51,8 @@ enum Name {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Rule {
+    /// `None`: with and without TLS.
+    is_encrypted: Option<bool>,
     databases: Vec<Name>,
     users: Vec<Name>,
     /// `None`: any.
@@ -71,15 +75,30 @@ impl Rules {
                 .with_hint("A rule is: host DATABASE ROLE ADDRESS/BITS METHOD")
         };
         let mut rules = Vec::new();
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
-            let line = outside_quotes(line, |c| c == '#').next().unwrap_or_default();
-            let read = rule(line).map_err(|why| invalid(format!("line {number} of hba: {why}")))?;
-            rules.extend(read);
+        for (number, read) in (1..).zip(lines(text).map(rule)) {
+            rules.extend(read.map_err(|why| invalid(format!("line {number} of hba: {why}")))?);
         }
         match rules.is_empty() {
             true => Err(invalid(String::from("hba has no rule that could let a client in"))),
             false => Ok(Self(rules)),
         }
+    }
+
+    /// Reads the stored rules. Earlier releases stored `hostnossl` lines without checking them; an
+    /// invalid one rejects the clients without TLS that reach it.
+    pub fn stored(text: &str) -> Self {
+        let rejecting = |line: &str| {
+            Some(Rule {
+                is_encrypted: line.trim_start().starts_with("hostnossl").then_some(false),
+                databases: vec![Name::All],
+                users: vec![Name::All],
+                network: None,
+                method: Method::Reject,
+            })
+        };
+        Self(
+            lines(text).filter_map(|line| rule(line).unwrap_or_else(|_| rejecting(line))).collect(),
+        )
     }
 
     /// The method of the first matching rule.
@@ -98,11 +117,18 @@ impl Rules {
         let is_in = |net: IpNet| client.address.is_some_and(|at| net.contains(&at.to_canonical()));
         let fits = |rule: &&Rule| {
             rule.network.is_none_or(is_in)
+                && rule.is_encrypted.is_none_or(|wanted| wanted == client.is_encrypted)
                 && any(&rule.databases, client.database)
                 && any(&rule.users, client.user)
         };
         self.0.iter().find(fits).map_or(Method::Reject, |rule| rule.method)
     }
+}
+
+/// The lines without their comments.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.trim_start_matches('\u{feff}').lines();
+    lines.map(|line| outside_quotes(line, |c| c == '#').next().unwrap_or_default())
 }
 
 /// The parts between the separators that stand outside of double quotes.
@@ -114,16 +140,19 @@ fn outside_quotes(text: &str, separates: fn(char) -> bool) -> impl Iterator<Item
     })
 }
 
-/// Parses a rule. Returns `None` if it can match no client: all use TCP with encryption.
+/// Parses a rule. Returns `None` if it can match no client: all use TCP.
 fn rule(line: &str) -> Result<Option<Rule>, String> {
     let fields = outside_quotes(line, char::is_whitespace).filter(|field| !field.is_empty());
-    let (databases, users, address, method) = match fields.collect::<Vec<_>>()[..] {
-        [] | ["local" | "hostnossl", ..] => return Ok(None),
-        ["host" | "hostssl", databases, users, address, method] => {
-            (databases, users, address, method)
-        }
-        ["host" | "hostssl", ..] => return Err(String::from("a rule has five fields")),
+    let fields = Vec::from_iter(fields);
+    let is_encrypted = match fields[..] {
+        [] | ["local", ..] => return Ok(None),
+        ["host", ..] => None,
+        ["hostssl", ..] => Some(true),
+        ["hostnossl", ..] => Some(false),
         [other, ..] => return Err(format!("invalid connection type \"{other}\"")),
+    };
+    let [_, databases, users, address, method] = fields[..] else {
+        return Err(String::from("a rule has five fields"));
     };
     let network = (address != "all").then(|| address.parse()).transpose();
     let network = network.map_err(|_| format!("\"{address}\" is no network like 10.0.0.0/8"))?;
@@ -136,6 +165,7 @@ fn rule(line: &str) -> Result<Option<Rule>, String> {
         other => return Err(format!("invalid authentication method \"{other}\"")),
     };
     Ok(Some(Rule {
+        is_encrypted,
         databases: names(databases, false)?,
         users: names(users, true)?,
         network,

@@ -393,6 +393,9 @@ pub struct RoleDef {
     /// Before format 24: whether `PUBLIC` may not execute the role's new routines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_routines: bool,
+    /// For the first role: whether another role has ever been dropped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outlived_others: bool,
     /// Settings that its sessions begin with.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<(String, String)>,
@@ -415,6 +418,7 @@ impl RoleDef {
             member_of,
             defaults,
             hides_routines: false,
+            outlived_others: false,
             settings,
             comment: None,
         }
@@ -536,6 +540,15 @@ impl Access {
     /// All roles, by id.
     pub fn roles(&self) -> impl Iterator<Item = &Arc<RoleDef>> {
         self.roles.values()
+    }
+
+    /// Whether users have set up who may log in: with a role, also one that they have dropped
+    /// since, with a password, or with rules.
+    pub fn restricts_logins(&self) -> bool {
+        self.system.0.contains_key(hba::HBA)
+            || self
+                .roles()
+                .any(|role| role.id != FIRST || role.outlived_others || role.password.is_some())
     }
 
     /// All roles, the predefined ones too.

@@ -288,9 +288,12 @@ fn drop_role(
             .with_hint("REASSIGN OWNED gives its objects to others, DROP OWNED drops the rest."));
     }
     let stays = |other: &&Arc<RoleDef>| !dropped.contains(&other.name);
-    let is_member = |other: &&Arc<RoleDef>| other.member_of.iter().any(|m| m.of == role.id);
-    for member in access.roles().filter(stays).filter(is_member) {
-        let mut member = RoleDef::clone(member);
+    let changes = |other: &&Arc<RoleDef>| {
+        other.member_of.iter().any(|m| m.of == role.id)
+            || other.id == FIRST && !other.outlived_others
+    };
+    for member in access.roles().filter(stays).filter(changes) {
+        let mut member = RoleDef { outlived_others: member.id == FIRST, ..RoleDef::clone(member) };
         let gone = dropped.iter().filter_map(|name| access.role_named(name)).map(|role| role.id);
         let gone: Vec<ObjectId> = gone.collect();
         member.member_of.retain(|of| !gone.contains(&of.of));

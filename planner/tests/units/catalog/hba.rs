@@ -17,17 +17,28 @@ fn the_first_rule_that_fits_decides() {
         ("bob", "bob", "::1", Method::Trust),
         ("bank", "bob", "::1", Method::Reject),
     ] {
-        let client = Client { database, user, address: address.parse().ok() };
+        let client = Client { database, user, address: address.parse().ok(), is_encrypted: true };
         assert_eq!(rules.method(client, &Access::default()), wanted, "{client:?}");
     }
     let wrong = Rules::parse("\nhost all all db.example cert").expect_err("no network");
     assert!(wrong.message.starts_with("line 2 of hba"), "{wrong}");
 }
 
+#[test]
+fn an_invalid_stored_rule_for_clients_without_tls_rejects_only_those() {
+    let text = "hostnossl all all all peer\nhost all all all trust";
+    assert!(Rules::parse(text).is_err());
+    for (is_encrypted, wanted) in [(false, Method::Reject), (true, Method::Trust)] {
+        let client = Client { database: "d", user: "u", address: None, is_encrypted };
+        assert_eq!(Rules::stored(text).method(client, &Access::default()), wanted);
+    }
+}
+
 proptest! {
     #[test]
     fn nothing_but_trust_trusts(text in "(host |all |,|\"|#|\\+|é|\n|cert |::/0 ){0,24}") {
-        let client = Client { database: "d", user: "u", address: "::1".parse().ok() };
+        let address = "::1".parse().ok();
+        let client = Client { database: "d", user: "u", address, is_encrypted: true };
         if let Ok(rules) = Rules::parse(&text) {
             prop_assert_ne!(rules.method(client, &Access::default()), Method::Trust);
         }
