@@ -235,6 +235,8 @@ impl Dumper {
         command.arg("--dbname").arg(self.source.target.conninfo(true));
         command.env("PGAPPNAME", APPLICATION).stdin(Stdio::null()).kill_on_drop(true);
         command.env("PGOPTIONS", "-c standard_conforming_strings=on");
+        // The server has been chosen.
+        command.env_remove("PGTARGETSESSIONATTRS");
         if let Some(password) = self.source.target.first_password() {
             command.env("PGPASSWORD", &*String::from_utf8_lossy(&password));
         }

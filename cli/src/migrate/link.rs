@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_client::SessionKind;
 use quorate_client::address::pair;
 use quorate_client::queries::{Row, identifier, literal};
 use quorate_gateway::replication::position::Lsn;
@@ -140,6 +141,12 @@ impl Link<'_> {
         let parsed = given.as_deref().map(|address| Server::parse(side, address)).transpose()?;
         let mut target = parsed.map_or(known.clone(), |server| server.target);
         target.database.clone_from(&known.database);
+        // A switch makes the leader read-only, and the follower still needs its last changes.
+        target.session_kind = match (side, target.session_kind) {
+            (Side::Postgres, SessionKind::ReadWrite) => SessionKind::Primary,
+            (Side::Postgres, kind) => kind,
+            (Side::Quorate, _) => SessionKind::Any,
+        };
         if side == Side::Postgres {
             let password = target.password.take().or_else(|| known.first_password());
             let password = password.map(|bytes| pair("password", &String::from_utf8_lossy(&bytes)));

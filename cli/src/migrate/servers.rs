@@ -5,9 +5,10 @@ use std::ffi::OsString;
 
 use quorate_client::address::split_password;
 use quorate_client::queries::{Row, TRANSFER_SETTINGS, literal};
-use quorate_client::{ClientError, Target, Wire};
+use quorate_client::{ClientError, SessionKind, Target, Wire};
 use serde::{Deserialize, Serialize};
 
+use super::SCHEMA;
 use super::error::{MigrateError, Outcome, refuse};
 use super::inventory::Table;
 
@@ -107,11 +108,35 @@ impl Server {
         other
     }
 
-    /// Opens a session with the settings that the application would have.
+    /// A session on a primary that counts as read-write although the move has made it read-only.
+    async fn closed_by_move(&self) -> Option<Wire> {
+        let query = format!("SELECT true FROM pg_catalog.pg_namespace WHERE nspname = '{SCHEMA}'");
+        for mut target in self.target.each_server() {
+            target.session_kind = SessionKind::Primary;
+            if let Ok(mut wire) = Wire::connect_alone(&target).await
+                && wire.row(&query).await.is_ok_and(|row| row.is_true(0))
+            {
+                return Some(wire);
+            }
+        }
+        None
+    }
+
+    /// Opens a session with the settings that the application would have. The further sessions of
+    /// its server reach the same PostgreSQL, since another of the address may have other rows.
     pub async fn connect_plainly(&self) -> Outcome<Session> {
-        let wire =
-            Wire::connect_alone(&self.target).await.map_err(|error| self.side.failed(error))?;
-        Ok(Session { server: self.clone(), wire })
+        let connected = match Wire::connect_alone(&self.target).await {
+            Err(error) if self.target.session_kind == SessionKind::ReadWrite => {
+                self.closed_by_move().await.ok_or(error)
+            }
+            connected => connected,
+        };
+        let wire = connected.map_err(|error| self.side.failed(error))?;
+        let target = match self.side {
+            Side::Postgres => self.target.only_at(&wire),
+            Side::Quorate => self.target.clone(),
+        };
+        Ok(Session { server: Self { side: self.side, target }, wire })
     }
 
     /// Opens a session in which both sides write values alike, and no trigger fires.

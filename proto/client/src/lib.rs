@@ -13,9 +13,11 @@ mod password_file;
 mod plain_certificates;
 mod pooling;
 pub mod queries;
+mod session_kind;
 mod target;
 mod wire;
 
 pub use error::{ClientError, ServerMessage};
+pub use session_kind::SessionKind;
 pub use target::Target;
 pub use wire::{Answer, Canceller, TxState, Wire, WireColumn};

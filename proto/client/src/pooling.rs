@@ -19,7 +19,7 @@ impl Wire {
         if self.serving_process().await? != process {
             return Ok(true);
         }
-        let mut other = Self::connect(target).await?;
+        let mut other = Self::connect(&target.only_at(self)).await?;
         let is_shared = match other.row(&format!("BEGIN; {PROCESS}")).await {
             Ok(row) => row.text(0) == process || self.serving_process().await? != process,
             // A pooler that shares a session after each statement refuses the transaction.

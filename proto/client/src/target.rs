@@ -1,16 +1,18 @@
 //! The servers of an address, and how to log in there.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio_postgres::Config;
-use tokio_postgres::config::Host;
+use tokio_postgres::config::{Host, LoadBalanceHosts};
 
 use crate::address::{pair, take_parameters};
 use crate::encryption::{Encryption, variable};
 use crate::error::ClientError;
-use crate::password_file;
+use crate::{SessionKind, Wire, password_file};
 
 /// How long connecting may take, unless the address says otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,15 +55,61 @@ fn config_of(address: &str) -> Result<Config, ClientError> {
 /// Where a server is.
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
-    Tcp(String, u16),
+    /// The host and the port, and `hostaddr`, which is reached in place of the host.
+    Tcp(String, u16, Option<IpAddr>),
     /// The directory of the socket, and the port in its name.
     Socket(PathBuf, u16),
+}
+
+/// The servers of an address. `named` has its parameters, which replace the hosts and ports of a
+/// URL.
+fn places_of(config: &Config, named: &Config) -> Result<Vec<Place>, String> {
+    let ports = if named.get_ports().is_empty() { config } else { named }.get_ports();
+    let mut hosts = if named.get_hosts().is_empty() { config } else { named }.get_hosts().to_vec();
+    let addresses = named.get_hostaddrs();
+    if hosts.is_empty() {
+        hosts.extend(addresses.iter().map(|address| Host::Tcp(address.to_string())));
+    }
+    if hosts.is_empty() && config.get_dbname().is_some() {
+        let usual = variable("PGHOST").unwrap_or_else(|| SOCKETS.into());
+        hosts.push(if usual.starts_with('/') {
+            Host::Unix(usual.into())
+        } else {
+            Host::Tcp(usual)
+        });
+    }
+    let count = hosts.len();
+    if count == 0 {
+        return Err(String::from("it names no host"));
+    }
+    if ![0, count].contains(&addresses.len()) {
+        return Err(format!(
+            "could not match {count} hosts to {} hostaddr values",
+            addresses.len()
+        ));
+    }
+    if ![0, 1, count].contains(&ports.len()) {
+        return Err(format!("could not match {} port numbers to {count} hosts", ports.len()));
+    }
+    let place = |(index, host): (usize, Host)| {
+        let port = ports.get(index).or(ports.first()).copied().unwrap_or(DEFAULT_PORT);
+        match (host, addresses.get(index).copied()) {
+            (Host::Tcp(name), address) => Place::Tcp(name, port, address),
+            (Host::Unix(_), Some(address)) => Place::Tcp(address.to_string(), port, Some(address)),
+            (Host::Unix(folder), None) => Place::Socket(folder, port),
+        }
+    };
+    Ok(hosts.into_iter().enumerate().map(place).collect())
 }
 
 /// The servers to connect to, and the credentials.
 #[derive(Clone)]
 pub struct Target {
     pub(crate) places: Vec<Place>,
+    /// `load_balance_hosts=random`
+    pub(crate) is_shuffled: bool,
+    /// `target_session_attrs`
+    pub session_kind: SessionKind,
     /// The user.
     pub user: String,
     /// Whether the address names the user.
@@ -122,11 +170,16 @@ impl Target {
         let bad = |reason: String| ClientError::Address(reason);
         let (url, encryption) = Encryption::take_from(url).map_err(bad)?;
         let mut password_file = None;
+        let mut session_kind = variable("PGTARGETSESSIONATTRS");
         // In libpq such a parameter replaces earlier values. `tokio-postgres` would add it to them.
         let mut last_pairs = BTreeMap::new();
         let url = take_parameters(&url, |name, value| {
             if matches!(name, "host" | "hostaddr" | "port") {
                 last_pairs.insert(name.to_owned(), pair(name, &value));
+                return true;
+            }
+            if name == "target_session_attrs" {
+                session_kind = Some(value);
                 return true;
             }
             let is_taken = name == "passfile" || is_idle(name, &value);
@@ -135,34 +188,9 @@ impl Target {
         });
         let config = config_of(&url.map_err(bad)?)?;
         let named = config_of(&Vec::from_iter(last_pairs.into_values()).join(" "))?;
-        let ports = if named.get_ports().is_empty() { &config } else { &named }.get_ports();
-        let port = |index: usize| ports.get(index).or(ports.first()).copied();
-        let hosts = if named.get_hosts().is_empty() { &config } else { &named }.get_hosts();
-        let mut hosts = hosts.to_vec();
-        if hosts.is_empty() {
-            hosts.extend(named.get_hostaddrs().iter().map(|host| Host::Tcp(host.to_string())));
-        }
-        if hosts.is_empty() && config.get_dbname().is_some() {
-            let usual = variable("PGHOST").unwrap_or_else(|| SOCKETS.into());
-            hosts.push(if usual.starts_with('/') {
-                Host::Unix(usual.into())
-            } else {
-                Host::Tcp(usual)
-            });
-        }
-        let hosts = hosts.iter().enumerate();
-        let places: Vec<Place> = hosts
-            .map(|(index, host)| {
-                let port = port(index).unwrap_or(DEFAULT_PORT);
-                match host {
-                    Host::Tcp(name) => Place::Tcp(name.clone(), port),
-                    Host::Unix(folder) => Place::Socket(folder.clone(), port),
-                }
-            })
-            .collect();
-        if places.is_empty() {
-            return Err(bad(String::from("it names no host")));
-        }
+        let places = places_of(&config, &named).map_err(bad)?;
+        let session_kind =
+            session_kind.as_deref().map(SessionKind::parse).transpose().map_err(bad)?;
         let user = config.get_user().unwrap_or("quorate").to_owned();
         let from_environment = || std::env::var("PGPASSWORD").ok().map(String::into_bytes);
         let password = config.get_password().map(<[u8]>::to_vec).or_else(from_environment);
@@ -177,6 +205,8 @@ impl Target {
         let names_database = config.get_dbname().is_some();
         Ok(Self {
             places,
+            is_shuffled: config.get_load_balance_hosts() == LoadBalanceHosts::Random,
+            session_kind: session_kind.unwrap_or_default(),
             user,
             names_user: config.get_user().is_some(),
             database,
@@ -234,6 +264,27 @@ impl Target {
     pub fn rotate(&mut self, first: usize) {
         let first = first % self.places.len();
         self.places.rotate_left(first);
+        self.is_shuffled = false;
+    }
+
+    /// The servers in the order in which a new connection tries them.
+    pub(crate) fn places_in_turn(&self) -> Vec<Place> {
+        let mut places = self.places.clone();
+        if self.is_shuffled {
+            places.sort_by_cached_key(|_| RandomState::new().hash_one(0_u8));
+        }
+        places
+    }
+
+    /// A target for each of the servers.
+    pub fn each_server(&self) -> impl Iterator<Item = Self> {
+        self.places.iter().map(|place| Self { places: vec![place.clone()], ..self.clone() })
+    }
+
+    /// The target with only the server that a session has reached, whatever its kind is later.
+    #[must_use]
+    pub fn only_at(&self, wire: &Wire) -> Self {
+        Self { places: vec![wire.place.clone()], session_kind: SessionKind::Any, ..self.clone() }
     }
 
     /// The address as libpq's `name=value` pairs, without the password. Only `with_files` has
@@ -248,6 +299,14 @@ impl Target {
             ("dbname", self.database.clone()),
             ("connect_timeout", self.timeout.as_secs().to_string()),
         ];
+        let addresses = Vec::from_iter(self.places.iter().filter_map(|place| match place {
+            Place::Tcp(_, _, address) => address.map(|address| address.to_string()),
+            Place::Socket(..) => None,
+        }));
+        pairs.extend((!addresses.is_empty()).then(|| ("hostaddr", addresses.join(","))));
+        if self.session_kind != SessionKind::Any {
+            pairs.push(("target_session_attrs", self.session_kind.name().to_owned()));
+        }
         pairs.extend(self.encryption.parameters(with_files));
         Vec::from_iter(pairs.iter().map(|(name, value)| pair(name, value))).join(" ")
     }
@@ -264,8 +323,8 @@ impl Target {
 impl std::fmt::Display for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Tcp(host, port) if host.contains(':') => write!(f, "[{host}]:{port}"),
-            Self::Tcp(host, port) => write!(f, "{host}:{port}"),
+            Self::Tcp(host, port, _) if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Self::Tcp(host, port, _) => write!(f, "{host}:{port}"),
             Self::Socket(folder, port) => write!(f, "{}/.s.PGSQL.{port}", folder.display()),
         }
     }
@@ -274,7 +333,7 @@ impl std::fmt::Display for Place {
 impl Place {
     fn parts(&self) -> (String, u16) {
         match self {
-            Self::Tcp(host, port) => (host.clone(), *port),
+            Self::Tcp(host, port, _) => (host.clone(), *port),
             Self::Socket(folder, port) => (folder.display().to_string(), *port),
         }
     }

@@ -3,6 +3,7 @@
 
 use crate::encryption::binding_data;
 use crate::error::{ClientError, ServerMessage};
+use crate::session_kind::SessionKind;
 use crate::target::{Place, Target};
 use bytes::{Buf as _, Bytes, BytesMut};
 use postgres_protocol::authentication::md5_hash;
@@ -13,6 +14,7 @@ use postgres_protocol::message::backend::{ErrorFields, Message};
 use postgres_protocol::message::frontend;
 use quorate_proto::saslprep::equivalent_for_rfc_client;
 use quorate_proto::tls::link::keep_alive;
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -93,7 +95,9 @@ pub struct Wire {
     /// The data that binds a login to this connection.
     binding: Option<Vec<u8>>,
     inbox: BytesMut,
-    place: Place,
+    pub(crate) place: Place,
+    /// The settings that the server has reported at the login.
+    pub(crate) reported: BTreeMap<String, String>,
     target: Target,
     process: i32,
     secret: i32,
@@ -109,8 +113,11 @@ type Opened = (Box<dyn Stream>, Option<Vec<u8>>);
 async fn open(place: &Place, target: &Target) -> Result<Opened, String> {
     let opening = async {
         let opened: Opened = match place {
-            Place::Tcp(host, port) => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+            Place::Tcp(host, port, address) => {
+                let stream = match address {
+                    Some(address) => TcpStream::connect((*address, *port)).await?,
+                    None => TcpStream::connect((host.as_str(), *port)).await?,
+                };
                 stream.set_nodelay(true)?;
                 keep_alive(&stream)?;
                 match target.encryption.begin(stream, host).await? {
@@ -128,23 +135,47 @@ async fn open(place: &Place, target: &Target) -> Result<Opened, String> {
     match tokio::time::timeout(target.timeout, opening).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", target.timeout.as_secs())),
+        Err(_) => Err(no_answer(target)),
     }
 }
 
+fn no_answer(target: &Target) -> String {
+    format!("no answer within {} s", target.timeout.as_secs())
+}
+
 impl Wire {
-    /// Connects to the first server of the list that answers.
+    /// Connects to the first server of the list that answers with the wanted kind of session.
     pub async fn connect(target: &Target) -> Result<Self, ClientError> {
+        let places = target.places_in_turn();
         let mut failures = Vec::new();
-        for place in &target.places {
-            match Self::connect_to(place, target).await {
-                Ok(wire) => return Ok(wire),
-                Err(reason) => failures.push((place.to_string(), reason)),
+        for wanted in target.session_kind.passes() {
+            failures.clear();
+            for place in &places {
+                match Self::connect_for(wanted, place, target).await {
+                    Ok(wire) => return Ok(wire),
+                    Err(reason) => failures.push((place.to_string(), reason)),
+                }
             }
         }
         let server: Vec<&str> = failures.iter().map(|(server, _)| server.as_str()).collect();
         let reason: Vec<&str> = failures.iter().map(|(_, reason)| reason.as_str()).collect();
         Err(ClientError::Connect { server: server.join(", "), reason: reason.join("; ") })
+    }
+
+    async fn connect_for(
+        wanted: SessionKind,
+        place: &Place,
+        target: &Target,
+    ) -> Result<Self, String> {
+        let mut wire = Self::connect_to(place, target).await?;
+        let checked = tokio::time::timeout(target.timeout, wire.check_kind(wanted)).await;
+        match checked.unwrap_or_else(|_| Err(no_answer(target))) {
+            Ok(()) => Ok(wire),
+            Err(reason) => {
+                wire.close().await;
+                Err(reason)
+            }
+        }
     }
 
     /// A password on whose normalization libpq and our SCRAM client disagree is tried in libpq's
@@ -167,6 +198,7 @@ impl Wire {
             binding,
             inbox: BytesMut::new(),
             place: place.clone(),
+            reported: BTreeMap::new(),
             target: target.clone(),
             process: 0,
             secret: 0,
@@ -186,7 +218,7 @@ impl Wire {
         let begin = wire.begin_session(target);
         match tokio::time::timeout(target.timeout, begin).await {
             Ok(begun) => begun.map(|()| wire),
-            Err(_) => Err(format!("no answer within {} s", target.timeout.as_secs())),
+            Err(_) => Err(no_answer(target)),
         }
     }
 
@@ -223,8 +255,9 @@ impl Wire {
                     (self.process, self.secret) = (body.process_id(), body.secret_key());
                 }
                 Message::ParameterStatus(body) => {
-                    if body.name().map_err(in_words)? == "server_version" {
-                        self.server_version = body.value().map_err(in_words)?.to_owned();
+                    // Other values may be in an encoding of the server's.
+                    if let (Ok(name), Ok(value)) = (body.name(), body.value()) {
+                        self.reported.insert(name.to_owned(), value.to_owned());
                     }
                 }
                 Message::ErrorResponse(body) => {
@@ -234,6 +267,8 @@ impl Wire {
                     return Err(format!("{}:  {}{hint}", error.severity, error.message));
                 }
                 Message::ReadyForQuery(body) => {
+                    self.server_version =
+                        self.reported.remove("server_version").unwrap_or_default();
                     self.state = tx_state(body.status());
                     return Ok(());
                 }

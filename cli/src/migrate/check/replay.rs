@@ -239,8 +239,8 @@ async fn replay(
     options: &SourceArgs,
     report: &mut Report,
 ) -> Outcome<Server> {
-    let first =
-        Server::parse(Side::Quorate, &format!("{url}?sslmode=disable&channel_binding=disable"))?;
+    let plain = "sslmode=disable&channel_binding=disable&target_session_attrs=any";
+    let first = Server::parse(Side::Quorate, &format!("{url}?{plain}"))?;
     let target = first.with_database("checked");
     let mut globals = Globals::read(source, &target).await?;
     report_globals(&globals, report);
