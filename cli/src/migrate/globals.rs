@@ -1,8 +1,10 @@
-//! What a dump of one database lacks: the roles, the locale, the settings and the rights on it.
+//! What a dump of one database lacks: the roles, the locale, the settings, and the rights on it and
+//! on its schema `public`.
 
 use std::collections::BTreeMap;
 
 use quorate_client::queries::{Row, identifier, literal};
+use quorate_planner::catalog::roles::DATABASE_OWNER;
 
 use super::SCHEMA;
 use super::dump::{Section, Step};
@@ -50,6 +52,17 @@ const RIGHTS: &str = "
     SELECT r.rolname, a.privilege_type, a.is_grantable
     FROM pg_database AS d, aclexplode(d.datacl) AS a LEFT JOIN pg_roles AS r ON r.oid = a.grantee
     WHERE d.datname = current_database() AND a.grantee <> d.datdba";
+
+/// The owner of `public`, and whether its rights are those that it has in a new database here.
+const PUBLIC: &str = "
+    SELECT pg_get_userbyid(nspowner),
+        nspacl::text = '{pg_database_owner=UC/pg_database_owner,=U/pg_database_owner}'
+    FROM pg_namespace WHERE nspname = 'public'";
+
+/// What its owner has granted to all roles. The other grants are no version's default.
+const PUBLIC_RIGHTS: &str = "
+    SELECT NULL, a.privilege_type, a.is_grantable FROM pg_namespace AS n, aclexplode(n.nspacl) AS a
+    WHERE n.nspname = 'public' AND a.grantor = n.nspowner AND a.grantee = 0";
 
 const DATABASE: &str = "
     SELECT datcollate, datctype, to_jsonb(d) ->> 'datlocprovider',
@@ -137,7 +150,33 @@ fn create_role(role: &Row, password: Option<&str>) -> String {
     sql
 }
 
+/// The statements that grant rights on an object, each after a semicolon.
+fn grants(rights: &[Row], object: &str) -> String {
+    let grant = |right: &Row| {
+        let role = right.get(0).map_or(String::from("PUBLIC"), identifier);
+        let option = if right.is_true(2) { " WITH GRANT OPTION" } else { "" };
+        format!("; GRANT {} ON {object} TO {role}{option}", right.text(1))
+    };
+    rights.iter().map(grant).collect()
+}
+
 impl Globals {
+    /// A dump has only the changes to its own version's `public`. Before PostgreSQL 15, that
+    /// belongs to the first superuser, and every role may create objects in it.
+    async fn add_public_schema(&mut self, source: &mut Session) -> Outcome {
+        let public = source.row(PUBLIC).await?;
+        if let Some(owner) = public.get(0).filter(|_| !public.is_true(1)) {
+            if owner != DATABASE_OWNER.1 {
+                let sql = format!("ALTER SCHEMA public OWNER TO {}", identifier(owner));
+                self.steps.push(step(String::from("OWNER SCHEMA public"), sql));
+            }
+            let mut sql = String::from("REVOKE ALL ON SCHEMA public FROM PUBLIC");
+            sql += &grants(&source.rows(PUBLIC_RIGHTS).await?, "SCHEMA public");
+            self.steps.push(step(String::from("ACL SCHEMA public"), sql));
+        }
+        Ok(())
+    }
+
     async fn add_roles(&mut self, source: &mut Session) -> Outcome {
         let passwords = source.try_run("SELECT rolname, rolpassword FROM pg_authid").await?;
         for role in
@@ -204,15 +243,12 @@ impl Globals {
         sql.extend(
             row.is_true(5).then(|| format!("; REVOKE ALL ON DATABASE {database} FROM PUBLIC")),
         );
-        for right in source.rows(RIGHTS).await? {
-            let role = right.get(0).map_or(String::from("PUBLIC"), identifier);
-            let option = if right.is_true(2) { " WITH GRANT OPTION" } else { "" };
-            sql += &format!("; GRANT {} ON DATABASE {database} TO {role}{option}", right.text(1));
-        }
+        sql += &grants(&source.rows(RIGHTS).await?, &format!("DATABASE {database}"));
         sql.extend(
             row.get(6).map(|text| format!("; COMMENT ON DATABASE {database} IS {}", literal(text))),
         );
         globals.steps.push(step(String::from("DATABASE RIGHTS"), sql));
+        globals.add_public_schema(source).await?;
         globals.add_settings(source, &database).await?;
         Ok(globals)
     }

@@ -57,6 +57,7 @@ mod meanings;
 mod metrics;
 mod migrations;
 mod moving;
+mod moving_rights;
 mod moving_safely;
 mod nesting;
 mod numbers;

@@ -3,6 +3,7 @@
 //! * `owners` finds code that PostgreSQL would run with a superuser's rights.
 //! * `paths` finds routines that would fail there without a search path.
 //! * `replay` creates the schema in a temporary cluster, and prepares the application's statements.
+//! * `rights` compares the owners and privileges there with the source's.
 //! * `source` asks the source's catalog for what a dump does not show.
 //! * `values` tries rows in that cluster.
 //! * `shard_keys` follows the foreign keys.
@@ -10,6 +11,7 @@
 mod owners;
 mod paths;
 mod replay;
+mod rights;
 mod shard_keys;
 mod source;
 mod values;

@@ -4,7 +4,7 @@ use quorate_cli::shell::splitter::{Piece, Splitter};
 use quorate_client::ClientError;
 use quorate_client::queries::identifier;
 
-use super::{Effect, Report, values};
+use super::{Effect, Report, rights, values};
 use crate::demo::Cluster;
 use crate::migrate::args::{SourceArgs, matches};
 use crate::migrate::definitions::{self, Definitions};
@@ -273,6 +273,7 @@ pub(super) async fn examine(
     let cluster = scratch_cluster().await?;
     let examining = async {
         let target = replay(&cluster.url(), (source, true), options, report).await?;
+        rights::examine([source, &mut target.connect().await?], options, report).await?;
         if with_statements { prepare_statements(source, &target, report).await } else { Ok(()) }
     };
     let result = examining.await;
