@@ -324,6 +324,8 @@ fn postpone_expression_indexes(tables: &mut [TableDef]) {
         for index in indexes.iter_mut().filter(|index| index.has_entries()) {
             let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
             index.stale |= parts.any(|id| ids.contains(&id));
+            index.is_filled =
+                index.stale && (index.is_declared_unique() || index.exclusion.is_some());
         }
     }
 }
@@ -352,7 +354,7 @@ impl Import {
     async fn fill_constraints(&self, tables: &[TableDef]) -> Result<(), SqlError> {
         for table in tables {
             for (place, index) in table.indexes.iter().enumerate().skip(1) {
-                if !(index.stale && (index.is_declared_unique() || index.exclusion.is_some())) {
+                if !index.is_filled {
                     continue;
                 }
                 self.restores.markers.check(&self.marker).await?;

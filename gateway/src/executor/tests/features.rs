@@ -104,3 +104,26 @@ async fn the_statements_of_release_0_1_0_work_at_its_format() {
     assert_eq!(types, ["interval(3)", "interval[]"]);
     assert!(lease.computed.iter().all(|part| part.computed_in == 23));
 }
+
+/// Older nodes compute other keys for such an index, so neither side would see a duplicate.
+#[tokio::test]
+async fn a_unique_index_whose_results_have_changed_takes_no_new_key() {
+    let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+    let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    node.format.store(43, Ordering::Relaxed);
+    let gateway = gateway(&node, &clock);
+    gateway.catalog().refresh().await.unwrap();
+    let mut client = session(&gateway);
+    for (sql, outcome) in [
+        ("CREATE TABLE name (id int PRIMARY KEY, written text, uses int)", Ok(())),
+        ("INSERT INTO name VALUES (1, 'a', 0), (2, 'b', 0)", Ok(())),
+        ("CREATE UNIQUE INDEX ON name (((parse_ident(written))[1]))", Ok(())),
+        ("INSERT INTO name VALUES (3, 'c', 0)", Err("55000")),
+        ("UPDATE name SET written = 'c' WHERE id = 1", Err("55000")),
+        ("UPDATE name SET uses = 1", Ok(())),
+        ("DELETE FROM name WHERE id = 2", Ok(())),
+    ] {
+        let found = run(&mut client, sql).await.map(drop).map_err(|error| error.sqlstate);
+        assert_eq!(found.as_ref().map(drop).map_err(|state| state.code()), outcome, "{sql}");
+    }
+}

@@ -6,7 +6,7 @@ use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::features::Feature;
 use quorate_catalog::meanings::CURRENT;
 use quorate_catalog::roles::privileges::Need;
-use quorate_catalog::{ColumnDef, ColumnId, IndexDef, TableDef};
+use quorate_catalog::{ColumnDef, ColumnId, IndexDef, IndexId, TableDef};
 use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 use quorate_syntax::tree::expression;
 use quorate_types::collation::CollationId;
@@ -146,6 +146,24 @@ impl Binder<'_> {
         })
     }
 
+    /// Whether an earlier release has computed other values for an index expression.
+    fn has_changed(&self, def: &TableDef, part: &ColumnDef) -> bool {
+        let sql = part.generated.as_deref().unwrap_or_default();
+        self.context.catalog.changed_since(part.computed_in, def, sql).is_some()
+    }
+
+    /// The unique indexes and exclusion constraints whose entries may be wrong.
+    fn stale_keys(&self, def: &TableDef) -> Vec<IndexId> {
+        let is_stale = |index: &&IndexDef| {
+            let ids = index.columns.iter().map(|part| part.column).chain(index.predicate);
+            let mut parts = ids.filter_map(|id| def.computed.iter().find(|part| part.id == id));
+            (index.is_declared_unique() || index.exclusion.is_some())
+                && (index.stale && !index.is_filled
+                    || parts.any(|part| self.has_changed(def, part)))
+        };
+        def.indexes.iter().filter(is_stale).map(|index| index.id).collect()
+    }
+
     /// The expressions of a table's indexes as a query would write them. An index whose entries may
     /// be wrong, or whose expression has lost its meaning, is hidden from the planner.
     pub(super) fn readable_parts(
@@ -159,9 +177,7 @@ impl Binder<'_> {
         for part in &def.computed {
             let bound = self.index_part(def, row, part).ok();
             let bound = bound.filter(|value| def.resolved || !may_have_differed(value));
-            let sql = part.generated.as_deref().unwrap_or_default();
-            let changed = self.context.catalog.changed_since(part.computed_in, def, sql);
-            let bound = bound.filter(|_| changed.is_none());
+            let bound = bound.filter(|_| !self.has_changed(def, part));
             parts.extend(bound.map(|value| (part.id, as_seen_with(value, &style::current()))));
         }
         // A query calls none of their functions unless it names them itself.
@@ -221,6 +237,7 @@ impl Binder<'_> {
             generated,
             checks,
             parts,
+            stale_keys: self.stale_keys(def),
             bound,
             triggers: Default::default(),
             carried: Vec::new(),
@@ -239,6 +256,7 @@ impl Binder<'_> {
             generated,
             checks,
             parts,
+            stale_keys: Vec::new(),
             bound: None,
             triggers: Default::default(),
             carried: Vec::new(),

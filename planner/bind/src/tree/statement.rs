@@ -309,6 +309,8 @@ pub struct RowShape {
     pub checks: Vec<Check>,
     /// The expressions of its indexes, in the order of [`TableDef::computed`].
     pub parts: Vec<Expr>,
+    /// The unique indexes that await a rebuild, and so cannot show that a key is free.
+    pub stale_keys: Vec<IndexId>,
     /// For a partition: whether a row belongs to it.
     pub bound: Option<Expr>,
     /// The row triggers that the statement fires.

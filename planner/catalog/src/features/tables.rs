@@ -134,7 +134,7 @@ impl Needs<'_> {
         let IndexDef {
             id: _, name: _, columns, unique: _, constraint: _, state, primary: _, comment,
             predicate, include, nulls_equal, deferred, hash, noted, inverted, replaces, oid_number,
-            stale, exclusion, ordered_as, training: _, recorded: _,
+            stale, exclusion, ordered_as, training: _, recorded: _, is_filled: _,
         } = index;
         for IndexColumn { column, descending: _, nulls_first, class, collation: _ } in columns {
             self.add_if(nulls_first.is_some() || class.is_some(), Feature::Expressions);

@@ -158,6 +158,9 @@ pub struct IndexDef {
     /// An earlier release may have computed other entries. No query reads it until it is rebuilt.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,
+    /// A restore has computed the entries of this stale index, so it can check keys already.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_filled: bool,
     /// Set for an exclusion constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exclusion: Option<Exclusion>,
@@ -208,6 +211,7 @@ impl IndexDef {
             replaces: None,
             oid_number: None,
             stale: false,
+            is_filled: false,
             exclusion: None,
             recorded: RecordedIndex::default(),
         }

@@ -28,6 +28,7 @@ pub(crate) fn review(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> S
             let mut parts = ids.filter_map(|id| table.computed.iter().find(|part| part.id == id));
             if let Some(word) = parts.find_map(changed_in) {
                 index.stale = true;
+                index.is_filled = false;
                 change
                     .notices
                     .push(warning(format!("index {} is rebuilt", index.name.sql()), &word));

@@ -37,6 +37,7 @@ pub(crate) fn begin(
         comment: None,
         oid_number: None,
         stale: false,
+        is_filled: false,
         training: None,
         recorded: index.recorded.for_copy(),
         ..index.clone()

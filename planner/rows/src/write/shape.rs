@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use quorate_bind::tree::{CheckKind, Expr, Kind, RowShape};
 use quorate_catalog::features::needed_by_value;
-use quorate_catalog::{ColumnDef, IndexDef, TableDef};
+use quorate_catalog::{ColumnDef, IndexDef, IndexId, TableDef};
 use quorate_functions::vectors::Quantizer;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
 use quorate_types::text::to_text;
 
-use super::entries::Row;
+use super::entries::{Entry, Row};
 use crate::eval::Program;
 use crate::host::Session;
 use crate::ops::{Builder, Reset, slots};
@@ -25,6 +25,7 @@ pub struct Shape {
     generated: (Program, Vec<usize>),
     checks: Vec<(Program, Slot, String, CheckKind)>,
     parts: (Program, Vec<Slot>),
+    stale_keys: Vec<IndexId>,
     bound: Option<(Program, Slot)>,
     /// Keeps the quantizers of the vector indexes loaded, once a row has needed them.
     quantizers: Option<Vec<Arc<Quantizer>>>,
@@ -70,10 +71,32 @@ impl Shape {
             generated: (generated, shape.generated.iter().map(|(place, _)| *place).collect()),
             checks,
             parts: builder.program(&guarded_parts(shape))?,
+            stale_keys: shape.stale_keys.clone(),
             quantizers: None,
             bound,
             untouched: None,
         })
+    }
+
+    /// Refuses a new key in an index that cannot show whether the key is taken. `before` is empty
+    /// for a new row.
+    pub(super) fn check_new_keys(&self, before: &[Entry], after: &[Entry]) -> SqlResult<()> {
+        fn key_in(entries: &[Entry], index: IndexId) -> Option<&[u8]> {
+            let entry = entries.iter().find(|entry| entry.index == index)?;
+            entry.pair.as_ref().map(|(key, _)| &key[..])
+        }
+        let has_new_key = |id: &&IndexId| {
+            key_in(after, **id).is_some_and(|key| key_in(before, **id) != Some(key))
+        };
+        let Some(id) = self.stale_keys.iter().find(has_new_key) else { return Ok(()) };
+        let index = self.def.indexes.iter().find(|index| index.id == *id);
+        let name = index.map_or("", |index| index.name.local());
+        let message = format!("index \"{name}\" cannot check new keys until it is rebuilt");
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail("An earlier release has computed other values for its expression.")
+            .with_hint(
+                "Finish the upgrade. If the rebuild fails, correct the rows and run REINDEX.",
+            ))
     }
 
     /// Moves a row into the slots, or back.
