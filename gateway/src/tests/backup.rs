@@ -137,7 +137,7 @@ const TYPES: &str = "CREATE TABLE types (id bigint PRIMARY KEY, b boolean, i2 sm
     i4 int DEFAULT 1 + 2, f4 real, f8 double precision, n numeric(12,3), t text DEFAULT 'ä''',
     v varchar(9), c char(3), by bytea, d date, ts timestamp, tz timestamptz, iv interval,
     u uuid, UNIQUE (t, i4)) WITH (gc_window = '2 days', replicas = 5,
-    constraints = 'region=eu,zone=a');
+    constraints = 'region=eu,zone=a', binding_constraints = false);
     INSERT INTO types VALUES
     (1, true, -2, 3, 1.5, 2e300, 123456789.125, 'x', 'y', 'z', '\\x00ff', '2026-12-19',
      '2026-12-19 10:11:12.000001', '2026-12-19 10:11:12+02', '1 mon 2 days 3 h',

@@ -11,7 +11,7 @@ const TABLES: &str = "
     CREATE TABLE orders (id int PRIMARY KEY);
     CREATE TABLE parent (id int PRIMARY KEY)";
 const SCRATCH: &str = "CREATE TABLE scratch (id int PRIMARY KEY REFERENCES parent)
-    WITH (replicas = 1, constraints = 'zone=b')";
+    WITH (replicas = 1, constraints = 'zone=b', binding_constraints = false)";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_table_holds_up_only_the_changes_that_depend_on_it() {

@@ -8,6 +8,7 @@ mod advisory;
 mod anomalies;
 mod applications;
 mod backup;
+mod binding;
 mod browser;
 mod buckets;
 mod bundle;

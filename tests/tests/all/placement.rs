@@ -131,7 +131,7 @@ async fn a_table_says_how_many_replicas_it_has_and_where() {
                 INSERT INTO us VALUES (1);
                 CREATE TABLE parted (a int8 PRIMARY KEY) PARTITION BY LIST (a);
                 CREATE TABLE slice PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1);
-                ALTER TABLE parted SET (constraints = 'region=us');
+                ALTER TABLE parted SET (constraints = 'region=us', binding_constraints = false);
                 ALTER TABLE eu SET (replicas = 3, constraints = 'region=eu')";
     client.batch_execute(make).await.expect("they are made");
     wait_until_async("replicas are where the tables want them", PATIENCE, async || {
@@ -217,7 +217,10 @@ async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_r
     cluster.add_node(&in_zone("b", 4));
     let url = cluster.url(0);
     let client = bank::connect(&url).await.expect("it answers");
-    let create = "CREATE TABLE t (a int8 PRIMARY KEY) WITH (constraints = 'zone=b')";
+    let short = "CREATE TABLE t (a int8 PRIMARY KEY) WITH (constraints = 'zone=b')";
+    assert_eq!(sqlstate(&client.batch_execute(short).await.expect_err("one replica")), "55000");
+    let create = "CREATE TABLE t (a int8 PRIMARY KEY)
+        WITH (constraints = 'zone=b', binding_constraints = false)";
     assert!(warnings(&url, create).contains("only 1 of the 3 nodes"));
     assert_eq!(warnings(&url, "ALTER TABLE t SET (constraints = 'zone=a')"), "");
     let typo = "BEGIN; ALTER TABLE t SET (constraints = 'zone=typo'); COMMIT";
@@ -377,8 +380,8 @@ async fn leaders_and_tenants_are_placed_and_binding_constraints_hold() {
     assert_eq!(refusal("DECOMMISSION NODE 3").await, "55000");
     assert_eq!(refusal("ALTER TABLE bound ALTER b TYPE text").await, "0A000");
     // A dump adds the key after the rows.
-    let dumped =
-        "CREATE TABLE dumped (a int8) WITH (constraints = 'zone=z', binding_constraints = true)";
+    let dumped = "SET check_function_bodies = off;
+        CREATE TABLE dumped (a int8) WITH (constraints = 'zone=z', binding_constraints = true)";
     client.batch_execute(dumped).await.expect("it is made");
     assert!(warnings(&url, "ALTER TABLE dumped ADD PRIMARY KEY (a)").contains("no node meets"));
 }

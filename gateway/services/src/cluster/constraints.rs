@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kvclient::runtime;
+use quorate_planner::catalog::tables::places::PREFERENCE_HINT;
 use quorate_planner::catalog::{CatalogSnapshot, Link, TableDef};
+use quorate_planner::ddl::tables::binding::Placing;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
 use quorate_proto::{Feature, Locality, PlacedSpan, Placements, pb};
@@ -152,6 +154,34 @@ impl Cluster {
         warnings
     }
 
+    /// Refuses binding constraints that no node meets, because their rows would be elsewhere. Those
+    /// that would cost replicas must be declared as binding.
+    ///
+    /// # Errors
+    /// `55000`, or the nodes cannot be listed.
+    pub async fn check_attainable(&self, placing: &Placing) -> Result<(), SqlError> {
+        for constraints in &placing.bound {
+            let report = self.report().await?;
+            let meeting = constraints.parse().map_or(0, |within| staying_within(&report, &within));
+            let replicas = placing.replicas.map_or(report.replication_factor, u64::from);
+            let needed = replicas.min(staying_within(&report, &Locality::default()));
+            let (nodes, way_out) = match meeting {
+                0 => (String::from("no node meets"), ""),
+                _ if meeting >= needed || placing.is_explicit => continue,
+                _ => (
+                    format!("only {meeting} of the {needed} nodes that are needed meet"),
+                    " To accept fewer replicas, add binding_constraints = true.",
+                ),
+            };
+            let message = format!("{nodes} the binding constraints \"{constraints}\"");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint(format!(
+                    "Start nodes with that --locality. {PREFERENCE_HINT}{way_out}"
+                )));
+        }
+        Ok(())
+    }
+
     /// Whether a node is within a locality, or that is not known.
     pub async fn may_have_node_in(&self, locality: &str) -> bool {
         let (Ok(within), Ok(report)) = (locality.parse(), self.report().await) else { return true };
@@ -159,7 +189,7 @@ impl Cluster {
     }
 
     /// Waits until the ranges of these spans meet their binding constraints. Constraints that no
-    /// node meets are left out: the statement warns of those.
+    /// node meets are left out: a dump or a backup has brought them, and the statement warns.
     ///
     /// # Errors
     /// `55000` if the replicas do not arrive in time.

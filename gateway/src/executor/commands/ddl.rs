@@ -114,6 +114,8 @@ impl Executor {
     async fn run_parts(&mut self, op: &DdlOp, origin: Origin) -> Result<Outcome, SqlError> {
         let for_older_nodes = self.index_for_older_nodes(op).await?;
         let op = for_older_nodes.as_deref().unwrap_or(op);
+        let placed = Box::pin(self.with_default_binding(op)).await?;
+        let op = placed.as_ref().unwrap_or(op);
         let is_new_format = match op {
             DdlOp::Access(AccessOp::Grant { on, .. }) if let Some(feature) = on.feature() => {
                 self.gateway.cluster.has(feature).await?
@@ -149,6 +151,8 @@ impl Executor {
                 }
                 for part in &ops {
                     let origin = bound.origin_of(part);
+                    let placed = Box::pin(self.with_default_binding(part)).await?;
+                    let part = placed.as_ref().unwrap_or(part);
                     let part =
                         self.privileges().issued(&self.settings, part, origin, is_new_format)?;
                     let (triggers, needs) = self.gateway.planner().truncate_triggers(
@@ -186,6 +190,22 @@ impl Executor {
         self.admin().warn_of_constraints(&before).await;
         Box::pin(self.warn_of_setting(op)).await;
         Ok(done)
+    }
+
+    /// Makes a table's first constraints bind, and refuses those that no node meets. A dump says
+    /// which of its constraints bind, and must load into any cluster.
+    async fn with_default_binding(&mut self, op: &DdlOp) -> Result<Option<DdlOp>, SqlError> {
+        let Some(placing) = op.placing(&self.txn.catalog()) else { return Ok(None) };
+        if self.settings.cached().checks_bodies {
+            self.gateway.cluster.check_attainable(&placing).await?;
+            return Ok(Some(placing.op));
+        }
+        if !placing.is_explicit && !placing.bound.is_empty() {
+            let message = "with check_function_bodies off, as in a dump, only constraints with \
+                           binding_constraints = true bind";
+            self.notices.note(&SqlError::new(SqlState::WARNING, message));
+        }
+        Ok(None)
     }
 
     /// Runs the statements in a `CREATE SCHEMA` as the schema's owner, with the schema first in the

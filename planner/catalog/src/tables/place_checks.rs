@@ -9,7 +9,7 @@ use quorate_types::{FormatSettings, style};
 
 use super::TableDef;
 use super::options::{CONSTRAINTS, invalid};
-use super::places::{BINDING, LEADERS, Places, TenantPlaces, locality};
+use super::places::{BINDING, LEADERS, PREFERENCE_HINT, Places, TenantPlaces, locality};
 use crate::sharding::options::{KEY, REFERENCE};
 
 impl TableDef {
@@ -45,17 +45,21 @@ impl TableDef {
         let buckets = self.placed_buckets()?;
         if self.partitioning.is_some() && self.places != Places::default() {
             let what = format_args!("\"{LEADERS}\" or \"{BINDING}\" for a partitioned table");
-            return Err(SqlError::unsupported(what).with_hint("Set it on the partitions."));
+            return Err(SqlError::unsupported(what).with_hint(format!(
+                "Set it on the partitions. Constraints that they inherit need {BINDING} = false."
+            )));
         }
         if !self.places.is_binding {
             return Ok(());
         }
         // A refresh fills new storage before its range can be placed.
         if self.materialized.is_some() {
-            return Err(SqlError::unsupported("binding constraints for a materialized view"));
+            return Err(SqlError::unsupported("binding constraints for a materialized view")
+                .with_hint(PREFERENCE_HINT));
         }
         if self.is_reference() {
-            return Err(invalid(format!("cannot set both \"{BINDING}\" and \"{REFERENCE}\"")));
+            return Err(invalid(format!("cannot set both \"{BINDING}\" and \"{REFERENCE}\""))
+                .with_hint(PREFERENCE_HINT));
         }
         let mut tenants = buckets.values().filter_map(|(_, places)| places.constraints.as_deref());
         let Some(constraints) = &self.constraints else {

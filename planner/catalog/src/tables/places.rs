@@ -9,6 +9,8 @@ pub const LEADERS: &str = "leaders";
 
 /// Whether no replica is put outside of the constraints.
 pub const BINDING: &str = "binding_constraints";
+/// The way out for constraints that cannot bind.
+pub const PREFERENCE_HINT: &str = "For a preference, add binding_constraints = false.";
 
 /// The setting that prefers a locality for the leaders of a database, or of the cluster.
 pub const LEADERS_SETTING: &str = "quorate.leaders";

@@ -4,6 +4,7 @@ pub(crate) mod alter;
 pub(crate) mod alter_relation;
 pub mod alter_syntax;
 pub mod bind;
+pub mod binding;
 pub mod buckets;
 pub mod change;
 pub mod copying;

@@ -17,7 +17,7 @@ use super::sharding::boolean;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct PlaceOptions {
     leaders: Option<Option<String>>,
-    is_binding: Option<bool>,
+    pub(super) is_binding: Option<bool>,
     tenant_leaders: Vec<(String, Option<String>)>,
     tenant_constraints: Vec<(String, Option<String>)>,
 }
@@ -86,7 +86,7 @@ pub(super) fn check_copy(
         return Ok(());
     }
     Err(SqlError::unsupported("rewriting a table with binding constraints").with_hint(format!(
-        "Reset {BINDING} of table \"{name}\" first, if the rows may be on other nodes for a while."
+        "Set {BINDING} = false for table \"{name}\" first, if its rows may be elsewhere for a while."
     )))
 }
 

@@ -149,7 +149,8 @@ impl NewRelation {
         table.check_places()?;
         // The query fills the table before its range can be placed.
         if table.places.is_binding {
-            return Err(SqlError::unsupported("binding constraints for the result of a query"));
+            return Err(SqlError::unsupported("binding constraints for the result of a query")
+                .with_hint(quorate_catalog::tables::places::PREFERENCE_HINT));
         }
         stored_key::put_in(catalog, &mut table, None);
         change.tables.push(table.id);
