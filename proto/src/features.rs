@@ -131,6 +131,7 @@ features! {
     SmallExtensions = 43, "cube, fuzzystrmatch, intarray and other small extensions";
     Corrections = 44, "corrected names, defaults, stems and orders";
     Letters = 45, "corrected small letters and stems in text search";
+    DatabaseTokens = 46, "commit tokens of one database";
 }
 
 /// The format of the first release.

@@ -1,7 +1,7 @@
 //! Commit tokens: a name that the client gives a transaction, so that it can look up the outcome
 //! later, and so that sending the transaction twice commits it only once.
 //!
-//! A token becomes a row of the same transaction, at a key derived from the token alone that must
+//! A token becomes a row of the same transaction, at a key of its name and database that must
 //! be absent, so a second transaction with the token cannot commit. While the transaction is open
 //! the key is locked like any row, which is how "in progress" is detected.
 //!
@@ -9,11 +9,13 @@
 //! * Once written, a token's row records the outcome permanently (until it is deleted after
 //!   [`COMMIT_TOKEN_TTL`]): committed, or closed to any commit.
 //! * "aborted" is reported only after that row is committed.
+//! * A shared row counts for every database. Below format 46, it is written with the database's row.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_catalog::ObjectId;
 use quorate_catalog::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
 use quorate_proto::Timestamp;
 use quorate_syntax::locking::IsolationLevel;
@@ -27,6 +29,8 @@ use crate::runtime;
 
 /// The longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 200;
+/// Precedes the database in a key. No name in UTF-8 begins with it.
+const OF_DATABASE: u8 = 0xff;
 const COMMITTED: u8 = b'c';
 const CLOSED: u8 = b'a';
 /// The time in the row of a prepared transaction, which may commit after any time. A sweep
@@ -61,29 +65,64 @@ impl TokenStatus {
     }
 }
 
-/// The key of a token.
-///
-/// # Errors
-/// `22023` if the token is empty or too long.
-pub fn key_of(token: &str) -> Result<Bytes, SqlError> {
-    if token.is_empty() || token.len() > TOKEN_BYTES_MAX {
-        let message = format!("a commit token has 1 to {TOKEN_BYTES_MAX} bytes");
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+/// A commit token. Its name has a row in each database, and a shared row: that of an id, or of a
+/// transaction from before format 46.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Token {
+    name: String,
+    /// The keys that the token's transaction writes.
+    keys: Vec<Bytes>,
+    /// The shared key, if it is only read.
+    earlier: Option<Bytes>,
+}
+
+impl Token {
+    /// The token of this name in a database. `is_shared`: the cluster may still have nodes that
+    /// know only the shared row.
+    ///
+    /// # Errors
+    /// `22023` if the name is empty or too long.
+    pub fn new(name: &str, database: ObjectId, is_shared: bool) -> Result<Self, SqlError> {
+        if name.is_empty() || name.len() > TOKEN_BYTES_MAX {
+            let message = format!("a commit token has 1 to {TOKEN_BYTES_MAX} bytes");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        if let Some(id) = id_in(name) {
+            return Ok(Self::of_id(id));
+        }
+        let mut keys = [Some(database), None].map(|scope| key_of(scope, name.as_bytes())).to_vec();
+        let earlier = keys.pop_if(|_| !is_shared);
+        Ok(Self { name: name.to_owned(), keys, earlier })
     }
-    Ok(keys::system_key(SystemClass::CommitTokens, token.as_bytes()))
+
+    /// The token of a transaction id, which is the same in all databases.
+    pub fn of_id(id: u64) -> Self {
+        let name = token_of_id(id);
+        Self { keys: vec![key_of(None, name.as_bytes())], name, earlier: None }
+    }
+
+    /// The name that the client uses.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// All keys whose row decides the token.
+    pub(crate) fn rows(&self) -> Vec<Bytes> {
+        self.keys.iter().chain(&self.earlier).cloned().collect()
+    }
 }
 
 /// The prefix of the tokens that are ids.
 const TOKEN_PREFIX: &str = "xid:";
 
 /// The commit token of an id.
-pub fn token_of_id(id: u64) -> String {
+pub(crate) fn token_of_id(id: u64) -> String {
     format!("{TOKEN_PREFIX}{id}")
 }
 
-/// Whether a token is that of an id. No transaction may choose such a token.
-pub fn is_id(token: &str) -> bool {
-    token.strip_prefix(TOKEN_PREFIX).is_some_and(|id| id.parse::<u64>().is_ok())
+/// The id whose token has this name. No transaction may choose such a name.
+pub fn id_in(name: &str) -> Option<u64> {
+    name.strip_prefix(TOKEN_PREFIX)?.parse().ok()
 }
 
 /// The key that is locked while the transaction of an id is open. It is not the token's key,
@@ -106,10 +145,22 @@ pub fn is_kept(value: &[u8], now: Timestamp) -> bool {
     read(value).is_some_and(|(_, at)| at >= now.bound_before(COMMIT_TOKEN_TTL))
 }
 
-/// The token of a key.
+/// The key of a token's row in a database, or of its shared row.
+pub fn key_of(database: Option<ObjectId>, name: &[u8]) -> Bytes {
+    let scope = database.map(|id| [&[OF_DATABASE][..], &id.0.to_be_bytes()].concat());
+    keys::system_key(SystemClass::CommitTokens, &[&scope.unwrap_or_default(), name].concat())
+}
+
+/// The database and the name in a key that lacks the prefix of [`all`].
+pub fn split(rest: &[u8]) -> (Option<ObjectId>, &[u8]) {
+    let scoped = rest.strip_prefix(&[OF_DATABASE]).and_then(<[u8]>::split_first_chunk);
+    scoped.map_or((None, rest), |(id, name)| (Some(ObjectId(u64::from_be_bytes(*id))), name))
+}
+
+/// The name of the token that a key belongs to.
 pub fn token_of(key: &[u8]) -> Option<String> {
-    let token = key.strip_prefix(keys::system_prefix(SystemClass::CommitTokens).as_ref())?;
-    Some(String::from_utf8_lossy(token).into_owned())
+    let rest = key.strip_prefix(keys::system_prefix(SystemClass::CommitTokens).as_ref())?;
+    Some(String::from_utf8_lossy(split(rest).1).into_owned())
 }
 
 /// `23505`: the token was used before. `40001` for an id, which others took to have aborted.
@@ -149,14 +200,18 @@ impl Txn {
     /// Locks a token for this transaction, so that others see it as in progress.
     ///
     /// # Errors
-    /// `22023` for an invalid token, `23505` if it was used before, `55P03` and `40P01` if another
-    /// open transaction has it.
-    pub async fn open_token(&self, token: &str) -> Result<(), SqlError> {
-        let key = key_of(token)?;
-        self.lock_key(key.clone(), RowLock::of_write(LockStrength::Update)).await?;
+    /// `23505` if it was used before, `55P03` and `40P01` if another open transaction has it.
+    pub async fn open_token(&self, token: &Token) -> Result<(), SqlError> {
+        for key in &token.keys {
+            self.lock_key(key.clone(), RowLock::of_write(LockStrength::Update)).await?;
+        }
+        // A transaction of an earlier release may still be prepared with the shared row alone.
+        if let Some(key) = &token.earlier {
+            self.lock_key(key.clone(), RowLock::of_write(LockStrength::Share)).await?;
+        }
         let fresh = Self::begin(self.kv().clone(), true);
-        match fresh.get(vec![key]).await?.pop().flatten() {
-            Some(_) => Err(used(token)),
+        match fresh.get(token.rows()).await?.into_iter().flatten().next() {
+            Some(_) => Err(used(&token.name)),
             None => Ok(()),
         }
     }
@@ -165,7 +220,7 @@ impl Txn {
     ///
     /// # Errors
     /// As for any write.
-    pub fn write_token(&self, token: &str) -> Result<(), SqlError> {
+    pub fn write_token(&self, token: &Token) -> Result<(), SqlError> {
         self.write_token_at(token, self.kv().clock().physical())
     }
 
@@ -173,18 +228,21 @@ impl Txn {
     ///
     /// # Errors
     /// As for any write.
-    pub fn write_undated_tokens(&self, token: Option<&str>) -> Result<(), SqlError> {
-        let of_id = self.assigned_id().map(token_of_id);
-        for token in token.into_iter().chain(of_id.as_deref()) {
+    pub fn write_undated_tokens(&self, token: Option<&Token>) -> Result<(), SqlError> {
+        let of_id = self.assigned_id().map(Token::of_id);
+        for token in token.into_iter().chain(of_id.as_ref()) {
             self.kv().sweep_tokens_sometimes();
             self.write_token_at(token, UNDATED)?;
         }
         Ok(())
     }
 
-    fn write_token_at(&self, token: &str, at: Timestamp) -> Result<(), SqlError> {
-        let key = key_of(token)?;
-        self.write(WriteOp { key, value: Some(value(COMMITTED, at)), must_be_absent: true })
+    fn write_token_at(&self, token: &Token, at: Timestamp) -> Result<(), SqlError> {
+        self.insert_token(token, &value(COMMITTED, at))
+    }
+
+    fn insert_token(&self, token: &Token, row: &Bytes) -> Result<(), SqlError> {
+        token.keys.iter().try_for_each(|key| self.write(WriteOp::insert(key.clone(), row.clone())))
     }
 }
 
@@ -194,22 +252,24 @@ impl KvClient {
     ///
     /// # Errors
     /// Any error of a read or write.
-    pub async fn token_status(self: &Arc<Self>, token: &str) -> Result<TokenStatus, SqlError> {
-        let key = key_of(token)?;
+    pub async fn token_status(self: &Arc<Self>, token: &Token) -> Result<TokenStatus, SqlError> {
         for _ in 0..STATUS_ATTEMPTS_MAX {
             let txn = Txn::begin_at(self.clone(), true, IsolationLevel::ReadCommitted);
             let txn = txn.statement(StatementInfo::default());
-            let row = txn.get(vec![key.clone()]).await?.pop().flatten();
+            let row = txn.get(token.rows()).await?.into_iter().flatten().next();
             if let Some((status, _)) = row.as_deref().and_then(read) {
                 return Ok(status);
             }
             let probe = async {
                 // Those who only ask for an open transaction do not exclude each other.
                 let at_once = |strength| RowLock::of_query(strength, LockWait::NoWait);
-                if let Some(sign) = sign_of_life(token) {
+                if let Some(sign) = sign_of_life(&token.name) {
                     txn.lock_key(sign, at_once(LockStrength::Share)).await?;
                 }
-                txn.lock(vec![key.clone()], at_once(LockStrength::Update)).await
+                if let Some(key) = &token.earlier {
+                    txn.lock(vec![key.clone()], at_once(LockStrength::Share)).await?;
+                }
+                txn.lock(token.keys.clone(), at_once(LockStrength::Update)).await
             };
             match probe.await {
                 Ok(_) => {}
@@ -219,9 +279,7 @@ impl KvClient {
                 Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => continue,
                 Err(e) => return Err(e),
             }
-            let at = self.clock().physical();
-            let closed = WriteOp::insert(key.clone(), value(CLOSED, at));
-            txn.write(closed)?;
+            txn.insert_token(token, &value(CLOSED, self.clock().physical()))?;
             let Some(intent) = txn.intent() else { continue };
             match self.clone().commit(intent).await {
                 Ok(_) => return Ok(TokenStatus::Aborted),

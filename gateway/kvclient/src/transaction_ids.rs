@@ -19,7 +19,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::transactions::Snapshot;
 
 use crate::config::COMMIT_TOKEN_TTL;
-use crate::tokens::{self, TokenStatus, sign_of_life, token_of_id};
+use crate::tokens::{Token, TokenStatus, sign_of_life, token_of_id};
 use crate::txn::Assigned;
 use crate::{KvClient, Txn, runtime};
 
@@ -54,8 +54,8 @@ impl Register {
     /// The same without the ids whose tokens have a row.
     async fn read(txn: &Txn) -> SqlResult<Self> {
         let Self { last, open: listed } = Self::stored(txn).await?;
-        let keys = listed.iter().map(|id| tokens::key_of(&token_of_id(*id)));
-        let rows = txn.get(keys.collect::<SqlResult<_>>()?).await?;
+        let keys = listed.iter().flat_map(|id| Token::of_id(*id).rows());
+        let rows = txn.get(keys.collect()).await?;
         let open = listed.into_iter().zip(rows).filter(|(_, row)| row.is_none());
         Ok(Self { last, open: open.map(|(id, _)| id).collect() })
     }
@@ -66,7 +66,7 @@ impl Register {
 
     /// The ids that have not aborted. An id whose transaction is gone is closed for good.
     async fn not_aborted(&self, kv: &Arc<KvClient>) -> SqlResult<Vec<u64>> {
-        let status = async |id: u64| kv.token_status(&token_of_id(id)).await;
+        let status = async |id: u64| kv.token_status(&Token::of_id(id)).await;
         let all = try_join_all(self.open.iter().copied().map(status)).await?;
         let left = self.open.iter().zip(all).filter(|(_, status)| *status != TokenStatus::Aborted);
         Ok(left.map(|(id, _)| *id).collect())
@@ -129,20 +129,19 @@ impl Txn {
     pub fn write_id(&self) -> SqlResult<()> {
         let Some(id) = self.assigned_id() else { return Ok(()) };
         self.kv().sweep_tokens_sometimes();
-        self.write_token(&token_of_id(id))
+        self.write_token(&Token::of_id(id))
     }
 
     /// The outcome of the transaction of an id; `None` if its token may have expired.
     pub(crate) async fn status_of_id(&self, id: u64) -> SqlResult<Option<TokenStatus>> {
         let kv = self.kv();
-        let token = token_of_id(id);
+        let token = Token::of_id(id);
         let reader = Txn::begin_at(kv.clone(), false, IsolationLevel::ReadCommitted);
         // Each read is a statement, so neither fails for an uncertain write. An id that has left
         // the register at the first has its row at the second, unless that has expired.
         let statement = || reader.statement(self.current.info.clone());
         let register = Register::stored(&statement()).await?;
-        let has_row =
-            statement().get(vec![tokens::key_of(&token)?]).await?.pop().flatten().is_some();
+        let has_row = statement().get(token.rows()).await?.pop().flatten().is_some();
         if !has_row && id < CLOCK_IDS_END && !register.open.contains(&id) {
             if id > register.last {
                 let message = format!("transaction ID {id} is in the future");

@@ -90,6 +90,7 @@ mod subscriptions;
 mod temporary_copies;
 mod texts;
 mod tls;
+mod tokens;
 mod tpcc;
 mod tpch;
 mod traces;

@@ -36,6 +36,7 @@ use super::schedules::{Schedule, Schedules};
 use super::selection::{folded, select};
 use super::store::{self, Store};
 use super::table_load::{TableLoad, fill_index};
+use super::token_homes::TokenHomes;
 use super::{PARALLEL, Summary};
 
 /// The most tokens of a transaction.
@@ -198,6 +199,7 @@ impl Restores {
         let target = self.catalog.refresh().await?;
         let saved = Vec::from_iter(manifest.tables.iter().map(|table| table.definition.clone()));
         let folding = folded(&manifest, wanted);
+        let token_homes = TokenHomes::of(&manifest, wanted);
         select(&mut manifest, wanted, &target)?;
         let is_origin = manifest.cluster == hex::encode(self.kv.sender().cluster_id());
         let restored = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));
@@ -259,7 +261,7 @@ impl Restores {
         // Tokens are restored first, so that a client that repeats a transaction by its token finds
         // either no table or the token.
         for file in tokens {
-            import.write_tokens(&file).await?;
+            import.write_tokens(&file, &token_homes).await?;
         }
         let restores = self.clone();
         // This step finishes without the client too: other gateways must learn of the commit.
@@ -483,14 +485,15 @@ impl Import {
 
     /// Writes the commit tokens that do not exist yet, so that a transaction repeated by its token
     /// still commits only once.
-    async fn write_tokens(&self, file: &FileInfo) -> Result<(), SqlError> {
-        let prefix = tokens::all().start;
+    async fn write_tokens(&self, file: &FileInfo, homes: &TokenHomes) -> Result<(), SqlError> {
         let now = self.restores.kv.clock().now();
         let states = states(file, self.rows(&self.folder, file).await?, self.timestamp)?;
-        let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
+        let rows = states
+            .into_iter()
+            .filter_map(|(key, value)| Some((homes.key_for(&key, &self.catalog)?, value?)));
         let rows: Vec<_> = rows.filter(|(_, value)| tokens::is_kept(value, now)).collect();
         for rows in rows.chunks(TXN_ROWS) {
-            let keys: Vec<Bytes> = rows.iter().map(|(key, _)| with_prefix(&prefix, key)).collect();
+            let keys: Vec<Bytes> = rows.iter().map(|(key, _)| key.clone()).collect();
             retrying_idempotent(|| async {
                 let txn = Txn::begin(self.restores.kv.clone(), true);
                 let known = txn.get(keys.clone()).await?;

@@ -57,6 +57,7 @@ mod scheduler;
 mod schedules;
 mod selection;
 mod table_load;
+mod token_homes;
 
 pub use export::Backups;
 pub use import::Restores;

@@ -54,12 +54,14 @@ pub(super) fn select(
 ) -> Result<(), SqlError> {
     match wanted {
         Restored::All => return Ok(()),
-        Restored::Tables(names) => select_tables(manifest, names, target)?,
+        Restored::Tables(names) => {
+            select_tables(manifest, names, target)?;
+            manifest.tokens.clear();
+        }
         Restored::Database(name, to) => {
             select_database(manifest, (name, to.as_ref().unwrap_or(name)), target)?;
         }
     }
-    manifest.tokens.clear();
     manifest.schedules.clear();
     manifest.subscriptions.clear();
     Ok(())

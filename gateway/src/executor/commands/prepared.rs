@@ -119,7 +119,7 @@ impl Executor {
         let Open { txn, pin, .. } = open;
         gateway.cluster.require(Feature::PreparedTransactions).await?;
         self.check_prepared_limit().await?;
-        txn.write_undated_tokens(open.token.as_deref())?;
+        txn.write_undated_tokens(open.token.as_ref())?;
         open.forget_reads();
         let mut preparation =
             txn.preparation(name, (self.privileges().role, self.database_id()))?;

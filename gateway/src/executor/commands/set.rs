@@ -35,7 +35,7 @@ impl Executor {
         local: bool,
     ) -> Result<Outcome, SqlError> {
         if name.eq_ignore_ascii_case(TOKEN_SETTING) {
-            self.txn.set_token(&self.settings, value, local).await?;
+            self.txn.set_token(&self.gateway.cluster, &self.settings, value, local).await?;
         }
         let value = match value {
             SetValue::Default => None,

@@ -60,7 +60,7 @@ impl Executor {
         // A command may run the statements of routines.
         self.read_past_catalog().await;
         if let StatementKind::TxnStatus(call) = &statement.kind {
-            let rows = self.txn.txn_status(call, &params);
+            let rows = self.txn.txn_status(&self.gateway.cluster, call, &params);
             return Box::pin(rows).await.map(Outcome::Rows);
         }
         if let (StatementKind::Declare(declare), Some(query)) = (&statement.kind, &prepared.query) {

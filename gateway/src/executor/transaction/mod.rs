@@ -16,6 +16,7 @@ pub(super) use open::Open;
 use open::Spare;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::{TableLock, TableLocks};
+use quorate_kvclient::tokens::Token;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::On;
@@ -235,7 +236,7 @@ impl Transaction {
     pub(crate) fn replace_block(
         &self,
         before: &Txn,
-        token: Option<String>,
+        token: Option<Token>,
         keep_locks: bool,
     ) -> Box<Open> {
         let txn = (Arc::new(before.replacement(keep_locks)), Default::default());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_kvclient::table_locks::TableLocks;
+use quorate_kvclient::tokens::Token;
 use quorate_kvclient::txn::Ended;
 use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
@@ -40,7 +41,7 @@ pub(crate) struct Open {
     /// The constraints to check at commit.
     pub(crate) deferred: Arc<Deferred>,
     /// The commit token. Once set, it survives `ROLLBACK TO` and `RESET`.
-    pub(crate) token: Option<String>,
+    pub(crate) token: Option<Token>,
     /// The notifications to send at commit.
     pub(crate) notifications: Arc<PendingNotifications>,
     /// Releases the transaction-level advisory locks when dropped.

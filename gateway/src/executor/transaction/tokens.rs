@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use quorate_kvclient::tokens::{is_id, token_of_id};
+use quorate_kvclient::tokens::{Token, id_in};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall, TxnStatusQuery};
 use quorate_planner::plan::OutColumn;
 use quorate_planner::types::PgType;
+use quorate_proto::Feature;
+use quorate_services::cluster::Cluster;
 
 use super::open::Open;
 use super::{State, Transaction};
@@ -22,10 +24,17 @@ fn not_now(message: &str) -> SqlError {
 }
 
 impl Transaction {
+    /// The token of a name in the session's database.
+    async fn token_named(&self, cluster: &Cluster, name: &str) -> Result<Token, SqlError> {
+        let is_shared = !cluster.has(Feature::DatabaseTokens).await?;
+        Token::new(name, self.database_id.unwrap_or_default(), is_shared)
+    }
+
     /// Gives the open block a commit token, which neither `RESET` nor `ROLLBACK TO` removes. The
     /// token is the value as given, not the trimmed value of the setting.
     pub(crate) async fn set_token(
         &mut self,
+        cluster: &Cluster,
         settings: &SessionSettings,
         value: &SetValue,
         local: bool,
@@ -41,16 +50,17 @@ impl Transaction {
             SetValue::Values(values) => values.join(", "),
             SetValue::Default => return Err(not_now("a commit token cannot be taken back")),
         };
-        if is_id(&token) {
+        if id_in(&token).is_some() {
             let message = format!("the commit token \"{token}\" is reserved for a transaction id");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        if open.token.as_ref().is_some_and(|before| *before != token) {
+        if open.token.as_ref().is_some_and(|before| before.name() != token) {
             return Err(not_now("the transaction has another commit token"));
         }
         if !open.savepoints.is_empty() {
             return Err(not_now("a commit token is set before the first savepoint"));
         }
+        let token = self.token_named(cluster, &token).await?;
         let info = self.statement_info(settings, &"SET LOCAL quorate.commit_token".into());
         open.txn.with_info(info).open_token(&token).await?;
         if let State::Block(open) = &mut self.state {
@@ -82,18 +92,21 @@ impl Transaction {
     /// Runs `SELECT txn_status('token')` and related functions.
     pub(crate) async fn txn_status(
         &self,
+        cluster: &Cluster,
         call: &TxnStatusCall,
         params: &[Datum<'static>],
     ) -> Result<RowSource, SqlError> {
         let token = match &call.query {
-            TxnStatusQuery::TxnStatus(source) => given(source, params)?,
+            TxnStatusQuery::TxnStatus(source) => {
+                self.token_named(cluster, &given(source, params)?).await?
+            }
             TxnStatusQuery::XactStatus(source) => {
                 let id = given(source, params)?;
                 let id = id.trim().parse::<u64>().map_err(|_| {
                     let message = format!("invalid input syntax for type xid8: \"{id}\"");
                     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
                 })?;
-                token_of_id(id)
+                Token::of_id(id)
             }
         };
         let status = self.kv.token_status(&token).await?;
