@@ -95,7 +95,7 @@ pub struct DemoArgs {
 pub struct DrillArgs {
     /// Where the backups are, for instance file:///backups or s3://bucket/path
     pub url: String,
-    /// Use the newest backup taken at or before this time [default: the newest]
+    /// Restore this time, which a backup must cover [default: the newest backup]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub as_of: Option<String>,
     /// Compare each table of each database with this cluster, as of the backup's timestamp
@@ -359,7 +359,7 @@ pub struct ExportArgs {
     /// system's temporary directory]
     #[arg(long, value_name = "FOLDER")]
     pub work_dir: Option<PathBuf>,
-    /// Export even if the node has no replica of some ranges; their rows are missing then
+    /// Export even if the node lacks some ranges or a table is damaged; those rows are missing then
     #[arg(long)]
     pub partial: bool,
 }

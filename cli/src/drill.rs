@@ -212,9 +212,17 @@ async fn restore_and_compare(
         }
         None => (BTreeSet::new(), None),
     };
+    let is_whole = is_of_whole_cluster(&client, &args.url, timestamp).await?;
     let mut is_equal = true;
-    for database in &in_backup {
-        let restored = session(&scratch.with_database(database)).await?;
+    for database in in_backup.union(&in_source) {
+        let restored = match in_backup.contains(database) {
+            true => Some(session(&scratch.with_database(database)).await?),
+            false if is_whole => None,
+            false => {
+                say!("database {}: not in the backup", label(database));
+                continue;
+            }
+        };
         let original = match source {
             None => Original::NotAsked,
             Some(_) if !in_source.contains(database) => Original::Missing,
@@ -222,12 +230,24 @@ async fn restore_and_compare(
                 Original::Session(session(&source.with_database(database)).await?, &begin)
             }
         };
-        is_equal &= compare_database(database, &restored, &original).await?;
-    }
-    for database in in_source.difference(&in_backup) {
-        say!("database {}: not in the backup", label(database));
+        is_equal &= compare_database(database, restored.as_ref(), &original, is_whole).await?;
     }
     Ok(is_equal)
+}
+
+/// Whether the backup of a timestamp is meant to have every table.
+async fn is_of_whole_cluster(
+    client: &Client,
+    url: &str,
+    timestamp: &str,
+) -> Result<bool, DrillError> {
+    let [url, timestamp] = [url, timestamp].map(|text| quoted(text, '\''));
+    let statement = format!(
+        "SELECT scope FROM (SHOW BACKUPS FROM {url}) b
+        WHERE {timestamp} BETWEEN restorable_since AND b.timestamp
+        ORDER BY b.timestamp <> {timestamp}, scope NULLS LAST"
+    );
+    Ok(ask(client, &statement).await?.first().is_some_and(|row| row.get(0) == Some("cluster")))
 }
 
 /// The database that a restored one is compared with.
@@ -241,19 +261,23 @@ enum Original<'a> {
 }
 
 /// Prints a line for each table, and returns whether all restored ones are equal. A table that only
-/// the source has is no failure: a backup can be of single tables.
+/// the source has is a failure if it existed at the time of a backup of the whole cluster.
 async fn compare_database(
     database: &str,
-    restored: &Client,
+    restored: Option<&Client>,
     original: &Original<'_>,
+    is_whole: bool,
 ) -> Result<bool, DrillError> {
-    let in_backup = tables(restored).await?;
+    let in_backup = match restored {
+        Some(restored) => tables(restored).await?,
+        None => BTreeSet::new(),
+    };
     let in_source = match original {
         Original::Session(client, _) => tables(client).await?,
         Original::NotAsked | Original::Missing => BTreeSet::new(),
     };
     let mut all_equal = true;
-    for table in &in_backup {
+    for (table, restored) in in_backup.iter().zip(restored.into_iter().cycle()) {
         let here = digest(restored, table).await?;
         let verdict = match original {
             Original::NotAsked => READ,
@@ -266,9 +290,29 @@ async fn compare_database(
         say!("{}: {} rows, {verdict}", table.label(database), here.rows);
     }
     for table in in_source.difference(&in_backup) {
-        say!("{}: not in the backup", table.label(database));
+        let is_missing = match original {
+            Original::Session(client, begin) if is_whole => existed(client, begin, table).await?,
+            _ => false,
+        };
+        all_equal &= !is_missing;
+        let verdict = if is_missing { "MISSING in the backup" } else { "not in the backup" };
+        say!("{}: {verdict}", table.label(database));
     }
     Ok(all_equal)
+}
+
+/// Whether the source can read a table as of the backup.
+async fn existed(client: &Client, begin: &str, table: &Table) -> Result<bool, DrillError> {
+    ask(client, begin).await?;
+    let [schema, name] = [&table.schema, &table.name].map(|part| quoted(part, '"'));
+    let read = ask(client, &format!("SELECT FROM {schema}.{name} LIMIT 1")).await;
+    ask(client, "ROLLBACK").await?;
+    let is_newer =
+        |code: &SqlState| [SqlState::SNAPSHOT_TOO_OLD, SqlState::UNDEFINED_TABLE].contains(code);
+    match read {
+        Err(DrillError::Sql { error, .. }) if error.code().is_some_and(is_newer) => Ok(false),
+        read => read.map(|_| true),
+    }
 }
 
 /// The verdict on a table of the source.

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
+use quorate_gateway::Gateway;
 use quorate_gateway::duties::Duties;
 use quorate_gateway::session::local::LocalSession;
 use quorate_planner::catalog::catalog_span;
@@ -42,6 +43,9 @@ pub enum ExportError {
     /// The node has only a part of the cluster's rows.
     #[error("the node has no replica of some ranges; --partial exports the others")]
     Partial,
+    /// A backup cannot hold this table.
+    #[error("table {0} is damaged; --partial exports the others")]
+    Damaged(String),
     /// The node has rows, but not the catalog that describes them.
     #[error("the node has no replica of the definitions, so its rows cannot be exported")]
     NoDefinitions,
@@ -98,6 +102,18 @@ async fn reopen(node: Arc<Node>, config: &NodeConfig) -> Result<Arc<Node>, OpenE
     Node::open(config.clone()).await
 }
 
+/// Refuses damaged tables, which no backup can hold, or names them and lets the backup skip them.
+async fn leave_out_damaged(gateway: &Gateway, is_allowed: bool) -> Result<(), ExportError> {
+    for (table, _) in gateway.catalog().refresh().await?.damaged() {
+        if !is_allowed {
+            return Err(ExportError::Damaged(table.name.dotted()));
+        }
+        say!("{} is damaged, and is left out", table.name.dotted());
+        gateway.skip_damaged_in_backups();
+    }
+    Ok(())
+}
+
 /// Exports a folder, which stays unchanged.
 ///
 /// # Errors
@@ -152,7 +168,12 @@ async fn export(args: ExportArgs) -> Result<(), ExportError> {
     let ((node, _duties, gateway), plan) = futures::try_join!(serving, recovered)?;
     gateway.ready().await?;
     let statement = format!("BACKUP INTO '{}'", args.url.replace('\'', "''"));
-    let done = LocalSession::of_first_user(&gateway, gateway.database())?.query(&statement).await;
+    let done = async {
+        leave_out_damaged(&gateway, args.partial).await?;
+        let mut session = LocalSession::of_first_user(&gateway, gateway.database())?;
+        Ok::<_, ExportError>(session.query(&statement).await?)
+    };
+    let done = done.await;
     node.kill().await;
     let done = done?;
     if !plan.ranges.is_empty() {

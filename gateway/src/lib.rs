@@ -229,6 +229,11 @@ impl Gateway {
         &self.planner
     }
 
+    /// Lets backups leave out damaged tables. The export of a stopped node cannot drop them.
+    pub fn skip_damaged_in_backups(&self) {
+        self.backups.skips_damaged.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// The key-value client.
     pub fn kv(&self) -> &Arc<KvClient> {
         &self.kv

@@ -82,6 +82,8 @@ pub struct Options {
     pub args: Vec<String>,
     /// Environment of every node.
     pub env: Vec<(String, String)>,
+    /// The working directory of every node; that of the test by default.
+    pub directory: Option<PathBuf>,
     /// Where the temporary folder is made; the system's place by default.
     pub base: Option<PathBuf>,
     /// Whether replicas and leaders are balanced, and ranges merged.
@@ -90,7 +92,14 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        Options { nodes: 3, args: Vec::new(), env: Vec::new(), base: None, balances: false }
+        Options {
+            nodes: 3,
+            args: Vec::new(),
+            env: Vec::new(),
+            directory: None,
+            base: None,
+            balances: false,
+        }
     }
 }
 
@@ -126,6 +135,7 @@ pub struct Node {
     folder: PathBuf,
     args: Vec<String>,
     env: Vec<(String, String)>,
+    directory: Option<PathBuf>,
     child: Option<Child>,
     sql: String,
     rpc: String,
@@ -214,6 +224,7 @@ impl Cluster {
             folder: self.folder.path().to_owned(),
             args: options.args.clone(),
             env: options.env.clone(),
+            directory: options.directory.clone(),
             child: None,
             sql: "127.0.0.1:0".into(),
             rpc: "127.0.0.1:0".into(),
@@ -519,6 +530,9 @@ impl Node {
         command.args(["--sql-addr", &self.sql, "--rpc-addr", &self.rpc]);
         command.args(role).args(&self.args);
         command.env("QUORATE_DISK_RESERVE", RESERVE_BYTES).envs(self.env.iter().cloned());
+        if let Some(directory) = &self.directory {
+            command.current_dir(directory);
+        }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.child = Some(command.spawn()?);
         Ok(offset)

@@ -152,6 +152,7 @@ async function showBackups({ url }) {
   show("Backups", backups.error ? failure(backups.error) : table(backups.rows.toReversed(), [
     ["Time", (backup) => time(backup.timestamp), "time"],
     ["Kind", (backup) => backup.kind],
+    ["Scope", (backup) => backup.scope],
     ["Tables", (backup) => count(backup.tables), "number"],
     ["Rows", (backup) => count(backup.rows), "number"],
     ["Size", (backup) => bytes(backup.bytes), "number"],

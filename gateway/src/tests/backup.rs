@@ -448,7 +448,7 @@ async fn a_backup_whose_versions_are_gone_fails() {
 }
 
 #[tokio::test]
-async fn the_newest_backup_is_taken_that_is_not_after_a_moment() {
+async fn the_newest_backup_is_taken_or_the_one_that_is_named() {
     let (from, (folder, url)) = (cluster(), place());
     let shown = format!("SHOW BACKUPS FROM {url}");
     assert!(from.ok(&shown).await.is_empty());

@@ -20,7 +20,7 @@ use crate::files::damaged;
 const MAGIC: &[u8] = b"quorate sealed 1\n";
 /// The variable with the key: 32 bytes in hexadecimal.
 const VARIABLE: &str = "QUORATE_BACKUP_KEY";
-/// With this variable set to `true`, a node restores only backups that its key authenticates.
+/// A node with a key restores only backups that the key authenticates, unless this is `false`.
 pub const ENCRYPTED_ONLY: &str = "QUORATE_BACKUP_ENCRYPTED_ONLY";
 
 /// A store that encrypts its files if there is a key.
@@ -61,7 +61,8 @@ impl Sealed {
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
         };
         let encrypted_only = match encrypted_only {
-            "" | "false" => false,
+            "" => key.is_some(),
+            "false" => false,
             "true" if key.is_some() => true,
             "true" => return invalid(&format!("needs {VARIABLE}")),
             _ => return invalid("must be true or false"),

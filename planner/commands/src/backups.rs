@@ -38,8 +38,7 @@ pub enum BackupCommand {
         what: Restored,
         /// The folder of backups.
         url: String,
-        /// The timestamp to restore, or else the newest backup before it; `None`: the newest
-        /// backup.
+        /// The timestamp to restore; `None`: the newest backup.
         as_of: Option<AsOf>,
     },
     /// `SHOW BACKUPS FROM 'url'`

@@ -147,6 +147,7 @@ pub const BACKUPS: Columns = &[
     ("rows", Int8),
     ("bytes", Int8),
     ("restorable_since", TimestampTz),
+    ("scope", Text),
 ];
 
 /// The columns of `SHOW SCHEDULES`.

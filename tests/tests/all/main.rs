@@ -77,6 +77,7 @@ mod recovery;
 mod references;
 mod releases;
 mod replication;
+mod restoring;
 mod rights;
 mod security;
 mod sessions;

@@ -100,7 +100,7 @@ async fn the_last_of_three_nodes_is_exported_and_recovered() {
     let history = format!("'file://{}/history'", path(files.path()));
     let made = text(&client, &format!("BACKUP INTO {history} WITH revision_history")).await;
     let listed = text(&client, &format!("SHOW BACKUPS FROM {history}")).await;
-    assert!(listed.rsplit('|').next() > Some(&before_the_loss), "{made} {listed}");
+    assert!(listed.rsplit('|').nth(1) > Some(&before_the_loss), "{made} {listed}");
     let members = async || text(&client, "SHOW NODES").await.lines().count() == 3;
     wait_until_async("the lost nodes have left", PATIENCE, members).await;
 

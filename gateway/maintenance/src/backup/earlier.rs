@@ -27,7 +27,7 @@ use super::files;
 use super::files::{FileInfo, Rows, damaged, states};
 use super::history::{push_versions, versions};
 use super::manifest::{Manifest, TableBackup};
-use super::selection::chosen;
+use super::selection::{chosen, lasting};
 use super::store::Store;
 
 pub(super) const FILE: &str = "catalog.zst";
@@ -108,7 +108,7 @@ impl CatalogHistory {
             let named = Vec::from_iter(all.iter().filter(is_meant).map(|table| table.name.clone()));
             let kept = match named.is_empty() {
                 true => Vec::new(),
-                false => chosen(&catalog, &with_descendants(&all, &named))?,
+                false => chosen(&catalog, &with_descendants(&all, &named), false)?,
             };
             let mut others = Definitions::of(&catalog);
             others.only_for(&Vec::from_iter(&kept));
@@ -210,7 +210,12 @@ pub(super) async fn rewind(
     let stored = std::mem::take(&mut manifest.tables).into_iter().chain(earlier.tables);
     let mut stored: BTreeMap<_, _> =
         stored.map(|backup| (backup.definition.storage_id, backup)).collect();
-    for definition in chosen(&catalog, &[])? {
+    for definition in lasting(&catalog) {
+        let definition = TableDef::clone(definition).without_unfinished_work();
+        if definition.damage.is_some() {
+            manifest.tables.push(TableBackup::without_files(&definition));
+            continue;
+        }
         let table = stored.remove(&definition.storage_id).ok_or_else(|| damaged(&file.name))?;
         let statistics = table.statistics.filter(|_| table.definition == definition);
         manifest.tables.push(TableBackup { definition, statistics, ..table });

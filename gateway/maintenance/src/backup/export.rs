@@ -1,7 +1,7 @@
 //! `BACKUP`: writes a snapshot of tables to files.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +31,7 @@ use super::chain::Base;
 use super::earlier::CatalogHistory;
 use super::files::{FILE_BYTES, FileInfo, GONE, PRESENT, Rows};
 use super::history::{add_history, unchanged_since};
+use super::listing::check_destination;
 use super::manifest::{
     CHANGES_FORMAT, Earlier, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup, prefix_of,
 };
@@ -123,6 +124,8 @@ pub struct Backups {
     pub failures: AtomicU64,
     /// How often old backups could not be deleted here.
     pub retention_failures: AtomicU64,
+    /// Whether a backup of the cluster leaves out damaged tables, instead of failing.
+    pub skips_damaged: AtomicBool,
 }
 
 impl Backups {
@@ -143,6 +146,7 @@ impl Backups {
             newest: AtomicU64::new(0),
             failures: AtomicU64::new(0),
             retention_failures: AtomicU64::new(0),
+            skips_damaged: AtomicBool::new(false),
         })
     }
 
@@ -157,8 +161,8 @@ impl Backups {
     /// Backs up the named tables, or all, as of now. Also returns warnings for the client.
     ///
     /// # Errors
-    /// `42P01` for a table that does not exist, `72000` if old versions were removed before the
-    /// backup finished, or an error from writing to the URL.
+    /// `42P01` for a table that does not exist, `XX001` for a damaged one, `72000` if old versions
+    /// were removed before the backup finished, or an error from writing to the URL.
     pub async fn backup(
         &self,
         tables: &[QualifiedName],
@@ -191,6 +195,7 @@ impl Backups {
         tables: &[QualifiedName],
         wanted: Wanted,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        check_destination(&*store, &self.cluster_id()).await?;
         let mut warnings = Vec::new();
         let mut base = match wanted.changes {
             true => Base::newest(&*store, &self.cluster_id(), &mut warnings).await?,
@@ -203,10 +208,6 @@ impl Backups {
             let why = "a full backup is made: the cluster was recovered since the last one";
             warnings.push(super::manifest::warning(why.to_owned()));
             base = None;
-        }
-        for (table, _) in self.catalog.current().damaged().filter(|_| tables.is_empty()) {
-            let why = format!("\"{}\" is damaged, and is left out", table.name.dotted());
-            warnings.push(super::manifest::warning(why));
         }
         let export = self.export(txn, tables, store, base, wanted.history);
         Ok((self.jobs.run(job, export).await?, warnings))
@@ -232,7 +233,8 @@ impl Backups {
         // Reading a page compares definitions with this gateway's catalog, which must not be older.
         self.catalog.refresh().await?;
         let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
-        let definitions = chosen(&catalog, &with_descendants(&all, tables))?;
+        let skips_damaged = self.skips_damaged.load(Ordering::Relaxed);
+        let definitions = chosen(&catalog, &with_descendants(&all, tables), skips_damaged)?;
         let mut others = read_definitions(&txn, &catalog).await?;
         let mut folding = Vec::new();
         if !tables.is_empty() {
@@ -250,10 +252,11 @@ impl Backups {
             cluster_format,
             kind: if base.is_some() { Kind::Incremental } else { Kind::Full },
             timestamp,
-            tables: definitions.iter().map(without_files).collect(),
+            tables: definitions.iter().map(TableBackup::without_files).collect(),
             tokens: Vec::new(),
             definitions: others,
             cluster: self.cluster_id(),
+            named: Some(tables.to_vec()),
             base: base.as_ref().map(|base| (base.folder.clone(), base.length)),
             schedules: if tables.is_empty() { self.schedules.list().await? } else { Vec::new() },
             subscriptions: match tables.is_empty() && Feature::Subscriptions.is_in(cluster_format) {
@@ -564,12 +567,6 @@ fn format_of(history: bool, is_incremental: bool) -> u32 {
         (false, true) => CHANGES_FORMAT,
         (false, false) => FORMAT,
     }
-}
-
-/// The manifest entry of a table whose rows are not written yet.
-fn without_files(definition: &TableDef) -> TableBackup {
-    let (splits, apart, files, statistics) = Default::default();
-    TableBackup { definition: definition.clone(), splits, apart, files, statistics }
 }
 
 /// The keys at which a table was split manually.

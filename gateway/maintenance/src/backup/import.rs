@@ -25,15 +25,15 @@ use quorate_services::statistics;
 use quorate_services::subscriptions::{Saved, Subscriptions};
 
 use super::chain::Chain;
+use super::choice::{Request, check_origin};
 use super::earlier::rewind;
 use super::files::{self, FileInfo, damaged, states};
 use super::left_links::{LeftLink, left_links};
-use super::listing::{check_origin, find};
 use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
 use super::publish::check_names;
 use super::schedules::{Schedule, Schedules};
-use super::selection::{folded, select};
+use super::selection::{check_sound, folded, select};
 use super::store::{self, Store};
 use super::table_load::{TableLoad, fill_index};
 use super::token_homes::TokenHomes;
@@ -165,9 +165,8 @@ impl Restores {
         })
     }
 
-    /// Restores tables, a database, or all, as of `upto` if a backup at the URL covers that
-    /// timestamp, and otherwise from the newest backup before it. Also returns warnings for the
-    /// client, and the foreign keys to other tables.
+    /// Restores tables, a database, or all, as of `upto` or else from the newest backup. Also
+    /// returns warnings for the client, and the foreign keys to other tables.
     ///
     /// # Errors
     /// `58P01` if there is no backup, `42P01` for a table that the backup lacks, `42P07` for a name
@@ -193,7 +192,9 @@ impl Restores {
         left: &mut Vec<LeftLink>,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
-        let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
+        let cluster = hex::encode(self.kv.sender().cluster_id());
+        let request = Request { store: &*store, url, cluster: &cluster, wanted, moment: upto };
+        let (folder, mut manifest, timestamp) = request.find(&mut warnings).await?;
         manifest.check_cluster(self.cluster.report().await?.format)?;
         rewind(&mut manifest, (&*store, &folder), timestamp).await?;
         let target = self.catalog.refresh().await?;
@@ -201,11 +202,12 @@ impl Restores {
         let folding = folded(&manifest, wanted);
         let token_homes = TokenHomes::of(&manifest, wanted);
         select(&mut manifest, wanted, &target)?;
-        let is_origin = manifest.cluster == hex::encode(self.kv.sender().cluster_id());
+        let is_origin = manifest.cluster == cluster;
         let restored = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));
+        check_sound(&restored)?;
         *left = left_links(&restored, &saved, &target, is_origin);
-        let mut summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
+        let summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
         warnings.extend(check_origin(&*store, &chain)?);
         let Manifest { tables, tokens, definitions: mut others, schedules, subscriptions, .. } =
             manifest;
@@ -249,15 +251,7 @@ impl Restores {
             oids,
             written: AtomicU64::new(0),
         });
-        import.split(&tables, &definitions).await?;
-        match chain.is_single() {
-            true => import.write_all(&tables, &definitions).await?,
-            false => import.write_merged(&chain, &tables, &definitions).await?,
-        }
-        import.fill_constraints(&definitions).await?;
-        summary.rows = import.written.load(Ordering::Relaxed);
-        summary.bytes = chain.bytes();
-        import.unsplit(&tables, &definitions).await?;
+        let rows = import.write_tables(&chain, &tables, &definitions).await?;
         // Tokens are restored first, so that a client that repeats a transaction by its token finds
         // either no table or the token.
         for file in tokens {
@@ -273,7 +267,7 @@ impl Restores {
         // A backup of an earlier release has its definitions as they were written.
         warnings.extend(self.schema.upgrade_restored().await.unwrap_or_else(|error| vec![error]));
         warnings.extend(self.restore_rest((&tables, first), schedules, subscriptions).await);
-        Ok((summary, warnings))
+        Ok((Summary { rows, bytes: chain.bytes(), ..summary }, warnings))
     }
 
     /// The tables are restored even if their statistics or a schedule fail. Returns the failures.
@@ -349,6 +343,23 @@ impl Import {
     pub(super) fn load(&self, table: &TableDef) -> Arc<TableLoad> {
         let renumbered = Renumbered::new(table, &self.oids).ok().flatten();
         TableLoad::new(&self.restores.kv, table, self.ingests, renumbered)
+    }
+
+    /// Fills the tables, and returns the number of their rows.
+    async fn write_tables(
+        self: &Arc<Self>,
+        chain: &Chain,
+        tables: &[TableBackup],
+        definitions: &[TableDef],
+    ) -> Result<u64, SqlError> {
+        self.split(tables, definitions).await?;
+        match chain.is_single() {
+            true => self.write_all(tables, definitions).await?,
+            false => self.write_merged(chain, tables, definitions).await?,
+        }
+        self.fill_constraints(definitions).await?;
+        self.unsplit(tables, definitions).await?;
+        Ok(self.written.load(Ordering::Relaxed))
     }
 
     /// Gives the postponed indexes that are constraints their entries, once all rows are there. So

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_planner::catalog::TableDef;
 use quorate_planner::catalog::databases::copies::Definitions;
+use quorate_planner::catalog::roles::On;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::names::QualifiedName;
 use quorate_planner::rows::statistics::TableStatistics;
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -71,6 +73,10 @@ pub struct Manifest {
     /// The cluster id in hexadecimal. Table ids and timestamps are only meaningful in that cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster: String,
+    /// The tables that the statement has named; none for the whole cluster. Releases before 0.14.0
+    /// do not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named: Option<Vec<QualifiedName>>,
     /// The folder of the base backup, and the length of the chain back to the full one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<(String, usize)>,
@@ -122,6 +128,14 @@ pub struct TableBackup {
     /// The table's statistics, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statistics: Option<TableStatistics>,
+}
+
+impl TableBackup {
+    /// The entry of a table whose rows are not written.
+    pub fn without_files(definition: &TableDef) -> Self {
+        let (splits, apart, files, statistics) = Default::default();
+        Self { definition: definition.clone(), splits, apart, files, statistics }
+    }
 }
 
 /// What a backup leaves out of a table's keys: the prefix of its group, or else its own.
@@ -181,10 +195,37 @@ impl Manifest {
             timestamp: self.timestamp,
             since: earliest.unwrap_or(self.timestamp),
             kind: self.kind,
+            is_whole: self.is_whole(),
             tables: self.tables.len(),
             rows: files().map(|file| file.rows).sum(),
             bytes: self.files().map(|file| file.bytes).sum(),
         }
+    }
+
+    /// Whether the backup is of the whole cluster. That of an earlier release shows it only by
+    /// something that no backup of tables has.
+    pub fn is_whole(&self) -> Option<bool> {
+        let Definitions { roles, access, system, .. } = &self.definitions;
+        let has_more_than_tables = self.tables.is_empty()
+            || !(self.tokens.is_empty() && self.schedules.is_empty() && system.is_empty())
+            || !self.subscriptions.is_empty()
+            || roles.iter().any(|role| role.can.login)
+            || access.iter().any(|row| !matches!(row.on, On::Object(_)));
+        self.named.as_ref().map(Vec::is_empty).or(has_more_than_tables.then_some(true))
+    }
+
+    /// Whether the backup is known to be of another cluster than this one.
+    pub fn is_of_other_cluster(&self, cluster: &str) -> bool {
+        !self.cluster.is_empty() && self.cluster != cluster
+    }
+
+    /// The definitions of the tables, with those that only the history has.
+    pub fn table_definitions(&self) -> impl Iterator<Item = &TableDef> {
+        self.stored_tables().map(|table| &table.definition)
+    }
+
+    fn stored_tables(&self) -> impl Iterator<Item = &TableBackup> {
+        self.tables.iter().chain(self.earlier.iter().flat_map(|earlier| &earlier.tables))
     }
 
     /// Writes the manifest, which makes the folder a backup.
@@ -235,10 +276,8 @@ impl Manifest {
 
     /// All files of the backup.
     pub fn files(&self) -> impl Iterator<Item = &FileInfo> {
-        let tables =
-            self.tables.iter().chain(self.earlier.iter().flat_map(|earlier| &earlier.tables));
         let catalog = self.earlier.iter().map(|earlier| &earlier.catalog);
-        tables.flat_map(|table| &table.files).chain(&self.tokens).chain(catalog)
+        self.stored_tables().flat_map(|table| &table.files).chain(&self.tokens).chain(catalog)
     }
 
     async fn read_file(
@@ -318,6 +357,7 @@ mod tests {
             tokens: vec![file],
             definitions: Definitions::default(),
             cluster: String::new(),
+            named: None,
             base: None,
             schedules: Vec::new(),
             subscriptions: Vec::new(),

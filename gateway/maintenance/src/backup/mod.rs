@@ -23,8 +23,8 @@
 //! their versions, and the storage that was dropped or replaced (`earlier`).
 //!
 //! # `RESTORE`, step by step (`import`)
-//! 1. A name that is taken is refused. The tables get new ids, and a row of the system keyspace
-//!    names these before anything is written (`markers`).
+//! 1. The backup is chosen (`choice`), and a name that is taken is refused. The tables get new ids,
+//!    and a row of the system keyspace names these before anything is written (`markers`).
 //! 2. Rows and their index entries are ingested at current timestamps (`table_load`). The
 //!    tables are not in the catalog yet, so they are invisible.
 //! 3. One transaction adds all definitions to the catalog and deletes the marker (`publish`).
@@ -42,6 +42,7 @@
 //!   A restore that was alive after all finds the flag when it tries to make its tables visible.
 
 mod chain;
+mod choice;
 mod earlier;
 mod export;
 mod history;
@@ -98,6 +99,8 @@ pub struct Summary {
     pub since: Timestamp,
     /// Whether the backup is full or incremental.
     pub kind: Kind,
+    /// Whether it is of the whole cluster; `None` if an earlier release has left that open.
+    pub is_whole: Option<bool>,
     /// The number of tables.
     pub tables: usize,
     /// The number of rows.

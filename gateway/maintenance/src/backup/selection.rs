@@ -1,6 +1,7 @@
 //! Selects the tables of a backup or of a restore, and gives restored ones their new names.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use quorate_planner::catalog::databases::MAIN;
 use quorate_planner::catalog::databases::selection::{moved_to, with_descendants};
@@ -17,18 +18,27 @@ use super::manifest::Manifest;
 /// The most bytes of a name.
 const NAME_BYTES_MAX: usize = 63;
 
-/// The definitions of the named tables, or of all, in a form that can be restored. A damaged table
-/// is refused if it is named, and otherwise left out.
+/// The tables that are not temporary.
+pub(super) fn lasting(catalog: &CatalogSnapshot) -> impl Iterator<Item = &Arc<TableDef>> {
+    catalog.tables().filter(|table| !is_temporary(table.name.schema()))
+}
+
+/// The definitions of the named tables, or of all, in a form that can be restored.
+///
+/// # Errors
+/// `XX001` for a damaged table. Backups without it would push out the last one that has it.
 pub(super) fn chosen(
     catalog: &CatalogSnapshot,
     names: &[QualifiedName],
+    skips_damaged: bool,
 ) -> Result<Vec<TableDef>, SqlError> {
-    let is_kept = |table: &TableDef| !is_temporary(table.name.schema()) && table.damage.is_none();
     let found = match names {
-        [] => catalog.tables().filter(|table| is_kept(table)).collect(),
+        [] => lasting(catalog).filter(|table| !skips_damaged || table.damage.is_none()).collect(),
         _ => names.iter().map(|name| catalog.expect_table(name)).collect::<Result<Vec<_>, _>>()?,
     };
-    found.iter().try_for_each(|table| table.check_usable())?;
+    let hint = "Drop it, and restore it from an earlier backup. Until then, BACKUP TABLE backs up \
+                the other tables.";
+    found.iter().try_for_each(|table| table.check_usable()).map_err(|e| e.with_hint(hint))?;
     Ok(found.into_iter().map(|table| TableDef::clone(table).without_unfinished_work()).collect())
 }
 
@@ -65,6 +75,12 @@ pub(super) fn select(
     manifest.schedules.clear();
     manifest.subscriptions.clear();
     Ok(())
+}
+
+/// Refuses a table that was damaged at the restored moment.
+pub(super) fn check_sound(tables: &[&TableDef]) -> Result<(), SqlError> {
+    let usable = tables.iter().try_for_each(|table| table.check_usable());
+    usable.map_err(|error| error.with_hint("Restore another moment, or the other tables by name."))
 }
 
 fn definitions(manifest: &Manifest) -> Vec<&TableDef> {

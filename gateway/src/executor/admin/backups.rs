@@ -43,6 +43,9 @@ fn value(summary: &Summary, column: &str) -> Datum<'static> {
         "tables" => int8(summary.tables as u64),
         "rows" => int8(summary.rows),
         "bytes" => int8(summary.bytes),
+        "scope" => summary.is_whole.map_or(Datum::Null, |is_whole| {
+            Datum::from(String::from(if is_whole { "cluster" } else { "tables" }))
+        }),
         "restorable_since" => timestamptz(Some(summary.since)),
         _ => timestamptz(Some(summary.timestamp)),
     }

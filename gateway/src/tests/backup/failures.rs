@@ -188,8 +188,8 @@ async fn deleted_rows_stay_deleted_if_a_backup_in_between_lacks_their_table() {
 #[tokio::test]
 async fn a_damaged_manifest_does_not_hide_the_other_backups() {
     let (from, (folder, url)) = (with_tables().await, place());
-    from.ok(&format!("BACKUP INTO {url}")).await;
-    let between = from.now().await;
+    let first = from.ok(&format!("BACKUP INTO {url}")).await.remove(0);
+    let first = first.rsplit('|').next().unwrap();
     from.ok(&format!("BACKUP INTO {url}")).await;
     let manifest = backups(&folder)[1].join("MANIFEST");
     let show = format!("SHOW BACKUPS FROM {url}");
@@ -202,7 +202,7 @@ async fn a_damaged_manifest_does_not_hide_the_other_backups() {
     assert_eq!((from.ok(&show).await.len(), from.warnings(&show).await.len()), (1, 1));
     let refused = later_cluster().refused(&format!("RESTORE FROM {url}")).await;
     assert_eq!(refused.sqlstate, SqlState::DATA_CORRUPTED);
-    assert_eq!(restored(&format!("{url} AS OF SYSTEM TIME '{between}'")).await.0, ["1", "2"]);
+    assert_eq!(restored(&format!("{url} AS OF SYSTEM TIME '{first}'")).await.0, ["1", "2"]);
 }
 
 #[tokio::test]
@@ -232,8 +232,8 @@ async fn a_first_or_new_key_begins_a_new_chain() {
         done.map(|(summary, warnings)| (summary.rows, warnings.len())).map_err(|e| e.sqlstate)
     };
     assert_eq!(backup("").await, Ok((Kind::Full, 0)));
-    assert_eq!(restore("a", "").await, Ok((2, 1)), "a warning says that it is not encrypted");
-    assert_eq!(restore("a", "true").await, Err(SqlState::INSUFFICIENT_PRIVILEGE));
+    assert_eq!(restore("a", "false").await, Ok((2, 1)), "a warning says that it is not encrypted");
+    assert_eq!(restore("a", "").await, Err(SqlState::INSUFFICIENT_PRIVILEGE));
     for digit in ["a", "b"] {
         assert_eq!(backup(digit).await, Ok((Kind::Full, 1)));
         assert_eq!(backup(digit).await, Ok((Kind::Incremental, 0)));
@@ -245,7 +245,7 @@ async fn a_first_or_new_key_begins_a_new_chain() {
 }
 
 #[tokio::test]
-async fn a_restore_to_an_earlier_time_than_requested_warns() {
+async fn a_time_after_the_last_backup_is_refused() {
     let (from, (_folder, url)) = (with_tables().await, place());
     from.ok("CREATE TABLE other (a int)").await;
     let latest = format!("BACKUP INTO LATEST IN {url} WITH revision_history");
@@ -256,16 +256,14 @@ async fn a_restore_to_an_earlier_time_than_requested_warns() {
     let after_drop = from.now().await;
     from.ok(&latest).await;
     let after_all = from.now().await;
-    for (timestamp, rows, warns) in [
-        (first.rsplit('|').next().unwrap(), 2, false),
-        (&before_drop, 3, false),
-        (&after_drop, 3, false),
-        (&after_all, 3, true),
-    ] {
+    for (timestamp, rows) in
+        [(first.rsplit('|').next().unwrap(), 2), (&before_drop, 3), (&after_drop, 3)]
+    {
         let (found, warnings) = restored(&format!("{url} AS OF SYSTEM TIME '{timestamp}'")).await;
-        let warned = warnings.iter().any(|text| text.contains("earlier than the requested"));
-        assert_eq!((found.len(), warned), (rows, warns), "{timestamp}: {warnings:?}");
+        assert_eq!((found.len(), warnings), (rows, Vec::new()), "{timestamp}");
     }
+    let restore = format!("RESTORE FROM {url} AS OF SYSTEM TIME '{after_all}'");
+    assert_eq!(later_cluster().refused(&restore).await.sqlstate, SqlState::UNDEFINED_FILE);
 }
 
 #[tokio::test]

@@ -163,8 +163,8 @@ async fn a_database_is_restored_alone_and_under_another_name() {
 async fn a_new_cluster_does_not_hide_the_backups_of_the_old_one() {
     let (old, new, (_folder, url)) = (cluster(), later(), place());
     old.ok("CREATE TABLE t AS SELECT 1 AS a").await;
-    old.ok(&format!("BACKUP INTO {url}")).await;
-    let moment = old.moment().await;
+    let made = old.ok(&format!("BACKUP INTO {url}")).await.remove(0);
+    let moment = made.rsplit('|').next().unwrap();
     new.ok(&format!("RESTORE FROM {url}")).await;
     new.ok(&format!("BACKUP INTO {url} WITH revision_history")).await;
     new.ok(&format!("RESTORE TABLE t AS u FROM {url} AS OF SYSTEM TIME '{moment}'")).await;
