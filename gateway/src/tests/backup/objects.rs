@@ -506,13 +506,13 @@ async fn the_routines_of_a_cast_do_not_keep_a_table_from_being_restored() {
         .await;
     from.ok(&format!("BACKUP INTO {url}")).await;
     to.ok("CREATE FUNCTION word(int) RETURNS text LANGUAGE sql AS $$SELECT 'other'$$;
-        CREATE FUNCTION word() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN 'new'; END$$;
+        CREATE FUNCTION word() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN 'old'; END$$;
         CREATE FUNCTION shown(int) RETURNS text LANGUAGE sql AS $$SELECT 'int'$$;
         CREATE FUNCTION numbered(int) RETURNS int LANGUAGE sql AS 'SELECT 5'")
         .await;
     let warnings = to.warnings(&format!("RESTORE TABLE t FROM {url}")).await;
     assert!(matches!(&warnings[..], [only] if only.contains("numbered")), "{warnings:?}");
-    assert_eq!(to.ok("SELECT c::text, shown(1), numbered(1) FROM t").await, ["new|int|5"]);
+    assert_eq!(to.ok("SELECT c::text, shown(1), numbered(1) FROM t").await, ["old|int|5"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

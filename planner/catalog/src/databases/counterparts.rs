@@ -9,13 +9,13 @@ use super::copies::Definitions;
 use crate::collations::CollationDef;
 use crate::expressions::may_contain;
 use crate::ids::ObjectId;
-use crate::listed::{ListedDef, ListedKind};
+use crate::listed::{Listed, ListedDef, ListedKind};
 use crate::names::is_temporary;
 use crate::references::renumbering::Renumbering;
 use crate::references::{Part, Referrer as _, Target};
 use crate::roles::predefined::ROLES;
 use crate::roles::{AccessDef, FIRST, On, RoleDef};
-use crate::routines::RoutineDef;
+use crate::routines::{Properties, RoutineDef};
 use crate::schemas::SchemaDef;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
@@ -43,6 +43,38 @@ fn rival<'c>(catalog: &'c CatalogSnapshot, def: &RoutineDef) -> Option<&'c Routi
     named.find(|there| there.overload == def.overload || there.input_types() == def.input_types())
 }
 
+/// Whether a call does the same with either of two routines of one signature.
+fn is_same_routine(there: &RoutineDef, wanted: &RoutineDef) -> bool {
+    let effective = |def: &RoutineDef| Properties {
+        cost: None,
+        rows: None,
+        parallel: Default::default(),
+        ..def.properties.clone()
+    };
+    // The upgrade may have converted the body that a backup of an earlier release has.
+    let mut bodies = there.written.iter().chain([&there.body]);
+    bodies.any(|body| body.trim() == wanted.body.trim())
+        && (there.kind, there.language) == (wanted.kind, wanted.language)
+        && (&there.arguments, &there.aggregate) == (&wanted.arguments, &wanted.aggregate)
+        && effective(there) == effective(wanted)
+}
+
+/// Whether an expression computes the same with either of two listed objects of one name.
+fn computes_alike(there: &Listed, wanted: &Listed) -> bool {
+    match (there, wanted) {
+        (Listed::Operator(there), Listed::Operator(wanted)) => there.function == wanted.function,
+        (Listed::Cast(_) | Listed::Configuration(_) | Listed::Dictionary(..), _) => there == wanted,
+        _ => true,
+    }
+}
+
+/// Explains the error for an object whose name another one has in the target.
+fn another_one(error: SqlError) -> SqlError {
+    error.with_detail("It is not the one of the backup.").with_hint(
+        "Rename or drop it first, or restore into another database with RESTORE DATABASE … AS.",
+    )
+}
+
 fn routine_exists(catalog: &CatalogSnapshot, def: &RoutineDef) -> SqlError {
     let message = format!("{} already exists", def.described(catalog));
     SqlError::new(SqlState::DUPLICATE_FUNCTION, message)
@@ -50,6 +82,10 @@ fn routine_exists(catalog: &CatalogSnapshot, def: &RoutineDef) -> SqlError {
 
 fn collation_exists(def: &CollationDef) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, format!("collation \"{}\" already exists", def.name))
+}
+
+fn listed_exists(def: &ListedDef) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_OBJECT, format!("{} already exists", def.described()))
 }
 
 /// A copy in progress.
@@ -118,11 +154,7 @@ impl Copier<'_> {
                 Some(there) if there.text == def.text => {
                     self.renumbering.objects.insert(def.id, there.id);
                 }
-                Some(_) => {
-                    return Err(
-                        collation_exists(def).with_detail("It is not the one of the backup.")
-                    );
-                }
+                Some(_) => return Err(another_one(collation_exists(def))),
                 None => {
                     let mut copy = def.clone();
                     self.renumber(&mut copy.id);
@@ -147,8 +179,7 @@ impl Copier<'_> {
                 }
                 Some(_) => {
                     let message = format!("type \"{}\" already exists", def.name);
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
-                        .with_detail("It is not the one of the backup."));
+                    return Err(another_one(SqlError::new(SqlState::DUPLICATE_OBJECT, message)));
                 }
                 None if let Some(range) = self
                     .renumbering
@@ -184,8 +215,8 @@ impl Copier<'_> {
         taken.max().map_or(0, |last| last.saturating_add(1))
     }
 
-    /// Matches routines by name and signature. An existing routine keeps its body. The overload
-    /// counts only if a text has it.
+    /// Matches routines by name and signature. One of the same signature must be equal. The
+    /// overload counts only if a text has it.
     fn routines(
         &mut self,
         routines: &[RoutineDef],
@@ -204,13 +235,12 @@ impl Copier<'_> {
                 copy.overload = self.overload_for(&copy, routines);
             }
             match rival(self.target, &copy) {
-                Some(there) if signature(there) == signature(&copy) => {
+                Some(there)
+                    if signature(there) == signature(&copy) && is_same_routine(there, &copy) =>
+                {
                     self.renumbering.objects.insert(copy.id, there.id);
                 }
-                Some(there) => {
-                    let error = routine_exists(self.target, there);
-                    return Err(error.with_detail("It is not the one of the backup."));
-                }
+                Some(there) => return Err(another_one(routine_exists(self.target, there))),
                 None => {
                     self.renumber(&mut copy.id);
                     self.new.routines.push(copy);
@@ -221,11 +251,16 @@ impl Copier<'_> {
     }
 
     /// Copies the listed objects whose names are free. Each keeps its oid if that is free too.
-    fn listed(&mut self, listed: &[ListedDef]) {
+    fn listed(&mut self, listed: &[ListedDef]) -> Result<(), SqlError> {
         for mut copy in listed.iter().cloned() {
-            let is_there = self.target.listed_named(copy.kind(), &copy.name).is_some();
-            if is_there || !self.renumbering.apply(&mut copy) {
+            let there = self.target.listed_named(copy.kind(), &copy.name);
+            if !self.renumbering.apply(&mut copy) {
                 continue;
+            }
+            match there {
+                Some(there) if computes_alike(&there.body, &copy.body) => continue,
+                Some(there) => return Err(another_one(listed_exists(there))),
+                None => {}
             }
             let has_oid_of = |copy: &ListedDef| {
                 let mut all = self.target.all_listed().chain(&self.new.listed);
@@ -237,6 +272,7 @@ impl Copier<'_> {
             self.renumber(&mut copy.id);
             self.new.listed.push(copy);
         }
+        Ok(())
     }
 
     /// Whether the target has had an object before the copy.
@@ -353,8 +389,7 @@ impl Definitions {
         if let Some(def) =
             self.listed.iter().find(|def| catalog.listed_named(def.kind(), &def.name).is_some())
         {
-            let message = format!("{} already exists", def.described());
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            return Err(listed_exists(def));
         }
         let sequences = self.sequences.iter().map(|sequence| &sequence.definition.name);
         let mut names = sequences.chain(self.views.iter().map(|view| &view.name));
@@ -406,7 +441,7 @@ impl Definitions {
         let mut views = self.views.clone();
         views.iter_mut().for_each(|view| copier.renumber(&mut view.id));
         copier.routines(&self.routines, |def| self.has_mark_of(def, tables))?;
-        copier.listed(&self.listed);
+        copier.listed(&self.listed)?;
         self.access.iter().for_each(|def| copier.access(def));
         // The values that name a listed object stay as they are, like its oid.
         self.listed.iter().for_each(|def| _ = copier.renumbering.objects.remove(&def.id));
