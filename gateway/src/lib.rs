@@ -55,8 +55,8 @@ use notifications::Notifications;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
 use quorate_kvclient::{KvClient, Txn};
-pub use quorate_maintenance::backup::guard_backups;
 use quorate_maintenance::backup::{Backups, RestoreMarkers, Restores, Schedules};
+pub use quorate_maintenance::backup::{answer_probe, guard_backups};
 use quorate_maintenance::consistency::Checker;
 /// The first database.
 pub use quorate_planner::catalog::databases::MAIN as DATABASE;

@@ -269,7 +269,7 @@ CREATE SUBSCRIPTION incoming CONNECTION 'host=/nowhere' PUBLICATION laps WITH (c
 CREATE TABLE near (id int PRIMARY KEY) WITH (shard_key = 'id', leaders = 'zone=a', "leaders.7" = 'zone=b')
 
 -- format 31: Retention
-CREATE SCHEDULE kept FOR BACKUP INTO 'file:///nowhere' RECURRING '@yearly' KEEP LAST 3
+CREATE SCHEDULE kept FOR BACKUP INTO 'file:///nowhere/backups' RECURRING '@yearly' KEEP LAST 3
 
 -- format 31: ConnectionLimits
 ALTER SYSTEM SET max_connections = 5000

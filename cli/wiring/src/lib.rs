@@ -55,6 +55,10 @@ impl GatewayHook for Hook {
         self.0.sessions.answer(request)
     }
 
+    async fn probe(&self, request: &pb::ProbeRequest) -> pb::ProbeResponse {
+        quorate_gateway::answer_probe(request).await
+    }
+
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
         self.0.kv().answer_table_locks(request).await
     }

@@ -311,6 +311,7 @@ impl Node {
             | Ask::Ping(_)
             | Ask::KeepLocks(_)
             | Ask::Jobs(_)
+            | Ask::Probe(_)
             | Ask::Sessions(_)
             | Ask::TableLocks(_)
             | Ask::Statement(_)

@@ -126,6 +126,12 @@ pub trait GatewayHook: Send + Sync {
         pb::SessionsResponse::default()
     }
 
+    /// Looks for what another node has written into a directory for backups.
+    async fn probe(&self, request: &pb::ProbeRequest) -> pb::ProbeResponse {
+        let _ = request;
+        pb::ProbeResponse::default()
+    }
+
     /// Serves a request for the table locks of a session on another node.
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
         let _ = request;

@@ -310,6 +310,10 @@ impl Node {
                 let sessions = self.gateway.get().map(|gateway| gateway.sessions(&request));
                 Ok(Answer::Sessions(sessions.unwrap_or_default()))
             }
+            Some(Ask::Probe(request)) => match self.gateway.get() {
+                Some(gateway) => Ok(Answer::Probe(gateway.probe(&request).await)),
+                None => Err(errors::unavailable("the gateway has not started")),
+            },
             Some(Ask::TableLocks(request)) => Ok(self.lock_tables(&request).await),
             Some(Ask::Statement(request)) => {
                 Ok(Answer::Statement(self.run_statement(request).await))

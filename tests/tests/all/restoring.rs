@@ -139,11 +139,16 @@ async fn a_location_holds_the_backups_of_one_cluster() {
     for what in ["INTO", "INTO LATEST IN", "TABLE t INTO"] {
         assert_eq!(refusal(&theirs, &format!("BACKUP {what} {url}")).await, "55000", "{what}");
     }
+    let schedule = format!("CREATE SCHEDULE s FOR BACKUP INTO {url} RECURRING '@yearly'");
+    assert_eq!(refusal(&theirs, &schedule).await, "55000");
+    text(&ours, &schedule).await;
     // Earlier releases mixed them.
     text(&theirs, &format!("BACKUP INTO {their_url}")).await;
     let stray = backups(elsewhere.path()).remove(0);
     std::fs::rename(&stray, folder.path().join(stray.file_name().expect("a name"))).expect("moved");
     assert_eq!(text(&ours, &format!("SHOW BACKUPS FROM {url}")).await.lines().count(), 2);
+    text(&ours, "PAUSE SCHEDULE s").await;
+    assert_eq!(refusal(&ours, "RESUME SCHEDULE s").await, "55000");
     let restore = format!("RESTORE TABLE t AS u FROM {url}");
     assert_eq!(refusal(&ours, &restore).await, "55000");
     text(&ours, &format!("{restore} AS OF SYSTEM TIME '{made}'")).await;

@@ -378,6 +378,7 @@ impl FakeNode {
             node_request::Body::Join(_)
             | node_request::Body::Standing(_)
             | node_request::Body::Jobs(_)
+            | node_request::Body::Probe(_)
             | node_request::Body::Sessions(_)
             | node_request::Body::Moves(_)
             | node_request::Body::AdvisoryLocks(_)

@@ -195,6 +195,9 @@ impl Restores {
         let cluster = hex::encode(self.kv.sender().cluster_id());
         let request = Request { store: &*store, url, cluster: &cluster, wanted, moment: upto };
         let (folder, mut manifest, timestamp) = request.find(&mut warnings).await?;
+        if upto.is_none() {
+            self.schedules.check_newest((&*store, url), timestamp).await?;
+        }
         manifest.check_cluster(self.cluster.report().await?.format)?;
         rewind(&mut manifest, (&*store, &folder), timestamp).await?;
         let target = self.catalog.refresh().await?;

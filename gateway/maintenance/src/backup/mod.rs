@@ -57,6 +57,7 @@ mod retention;
 mod scheduler;
 mod schedules;
 mod selection;
+mod sharing;
 mod table_load;
 mod token_homes;
 
@@ -71,6 +72,7 @@ use quorate_proto::Timestamp;
 pub use retention::Retention;
 pub use scheduler::{DeadBackups, HeldHistory};
 pub use schedules::{Schedule, Schedules, missing};
+pub use sharing::answer_probe;
 
 /// The number of ranges or files processed concurrently; each needs memory for one file.
 const PARALLEL: usize = 4;

@@ -71,7 +71,11 @@ impl Backups {
         runtime::spawn(claims::under(claims::held(), async move {
             let _building = building;
             // After a panic the schedule must show an error, too.
-            let backup = AssertUnwindSafe(backups.backup(&schedule.tables, &schedule.url, wanted));
+            let backup = AssertUnwindSafe(async {
+                let shared = backups.schedules.check_shared(&schedule).await;
+                shared.inspect_err(|_| _ = backups.failures.fetch_add(1, Ordering::Relaxed))?;
+                backups.backup(&schedule.tables, &schedule.url, wanted).await
+            });
             let made = backup.catch_unwind().await;
             let made = made.unwrap_or_else(|_| Err(SqlError::internal("the backup panicked")));
             match &made {

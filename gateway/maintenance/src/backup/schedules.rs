@@ -121,8 +121,8 @@ impl Schedule {
 
 /// The stored backup schedules.
 pub struct Schedules {
-    kv: Arc<KvClient>,
-    cluster: Arc<Cluster>,
+    pub(super) kv: Arc<KvClient>,
+    pub(super) cluster: Arc<Cluster>,
 }
 
 impl Schedules {
@@ -144,7 +144,8 @@ impl Schedules {
     /// Creates a schedule. Returns whether the name was free, and warnings for the client.
     ///
     /// # Errors
-    /// `22023` for an invalid crontab line, and any error from opening the URL.
+    /// `22023` for an invalid crontab line, `55000` for a location that is not for this cluster,
+    /// and any error from opening the URL.
     pub async fn create(&self, mut schedule: Schedule) -> Result<(bool, Vec<String>), SqlError> {
         let now = self.kv.clock().now();
         let mut warnings = Vec::new();
@@ -152,7 +153,7 @@ impl Schedules {
             warnings.extend(crontab::warning(line));
             *line = crontab::to_store(line, now.to_duration().as_secs())?;
         }
-        store::open(&schedule.url)?;
+        self.check_location(&schedule).await?;
         if schedule.retention.is_some() && schedule.full.is_none() && !schedule.always_full {
             let warning =
                 "without FULL BACKUP, a chain has up to 100 backups, and goes only as a whole";
@@ -201,8 +202,11 @@ impl Schedules {
     /// Pauses a schedule, or resumes it with its next time after now.
     ///
     /// # Errors
-    /// `42704` if there is none of that name.
+    /// `42704` if there is none of that name, `55000` for a location that is not for this cluster.
     pub async fn set_paused(&self, name: &str, paused: bool) -> Result<(), SqlError> {
+        if !paused && let Some(schedule) = self.list().await?.iter().find(|of| of.name == name) {
+            self.check_location(schedule).await?;
+        }
         let now = self.kv.clock().now();
         self.change(name, |stored| {
             let stored = stored.as_mut().ok_or_else(|| missing(name))?;

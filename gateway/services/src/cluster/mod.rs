@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     /// All member nodes. The local address book may lack one that has just joined.
-    pub(crate) async fn members(&self) -> Result<BTreeSet<NodeId>, SqlError> {
+    pub async fn members(&self) -> Result<BTreeSet<NodeId>, SqlError> {
         Ok(self.adopt_members(&self.report().await?))
     }
 
