@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_kvclient::runtime;
+use quorate_planner::catalog::extensions::cron::LAUNCH_SETTING;
 use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::functions::time::crontab::is_job_due;
@@ -14,7 +15,7 @@ use quorate_services::timetable::{Entry, Timetable, Window};
 use tokio::sync::Semaphore;
 
 use crate::Gateway;
-use crate::executor::{Hello, cron_settings};
+use crate::executor::{Hello, cron_settings, system_flag};
 use crate::monitor::cancel::Registration;
 use crate::session::local::LocalSession;
 
@@ -100,7 +101,8 @@ pub(crate) async fn start_due(gateway: &Arc<Gateway>, runs: &mut Runs) -> SqlRes
     let (home, zone) = cron_settings(&whole);
     let mut jobs = Vec::new();
     let name: Arc<str> = home.clone().unwrap_or_else(|| gateway.database().into());
-    if whole.of(&home).cron_relations().next().is_some() && !gateway.stop.has_begun() {
+    let is_on = system_flag(&whole, LAUNCH_SETTING) && !gateway.stop.has_begun();
+    if is_on && whole.of(&home).cron_relations().next().is_some() {
         if !runs.has_ended_earlier {
             query(gateway, &name, END_INTERRUPTED).await?;
             runs.has_ended_earlier = true;

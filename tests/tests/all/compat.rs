@@ -73,6 +73,11 @@ async fn restores_and_answers(format: &Path) {
     let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
     let restore = format!("RESTORE FROM 'file://{}/backup'", folder.path().display());
     client.batch_execute(&restore).await.expect("it is restored");
+    let paused =
+        "SELECT oid::regclass::text FROM pg_class WHERE 'ttl_pause=true' = ANY (reloptions)";
+    for table in crate::groups::text(&client, paused).await.lines() {
+        crate::groups::text(&client, &format!("ALTER TABLE {table} RESET (ttl_pause)")).await;
+    }
     answers(format, demo);
 }
 

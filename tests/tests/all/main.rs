@@ -77,6 +77,7 @@ mod recovery;
 mod references;
 mod releases;
 mod replication;
+mod restored_work;
 mod restoring;
 mod rights;
 mod security;

@@ -31,6 +31,7 @@ use super::files::{self, FileInfo, damaged, states};
 use super::left_links::{LeftLink, left_links};
 use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
+use super::pausing::pause;
 use super::publish::check_names;
 use super::schedules::{Schedule, Schedules};
 use super::selection::{check_sound, folded, select};
@@ -239,6 +240,7 @@ impl Restores {
         warnings.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
         warnings.extend(others.keep_folding(&catalog, &definitions, folding.as_deref())?);
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
+        warnings.extend(pause(&mut definitions, &mut others, &target));
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;
         let restored = definitions.iter().map(|table| table.id);

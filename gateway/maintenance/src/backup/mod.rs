@@ -52,6 +52,7 @@ pub mod listing;
 pub mod manifest;
 pub mod markers;
 mod merge;
+mod pausing;
 mod publish;
 mod retention;
 mod scheduler;

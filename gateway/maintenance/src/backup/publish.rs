@@ -17,6 +17,7 @@ use quorate_services::schema::reading::{check_writes, read};
 
 use super::import::Restores;
 use super::markers::RestoreMarker;
+use super::pausing::final_settings;
 
 /// Fails if the name of a table or of one of its indexes is taken.
 ///
@@ -72,7 +73,8 @@ impl Restores {
         let storage_since = self.kv.clock().now();
         let put = |table: &TableDef| codec::put_table(&TableDef { storage_since, ..table.clone() });
         let mut writes = tables.iter().map(put).collect::<Result<Vec<_>, _>>()?;
-        writes.extend(others.writes()?);
+        let system = final_settings(&others.system, &catalog.access().system);
+        writes.extend(Definitions { system, ..others.clone() }.writes()?);
         let has_format =
             others.listed.is_empty() || self.cluster.has(Feature::ListedDefinitions).await?;
         as_entries(&catalog, has_format, &mut writes)?;

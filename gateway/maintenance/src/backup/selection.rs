@@ -139,8 +139,6 @@ fn select_tables(
             |name: &mut QualifiedName| *name = name.with_local(&derived(name.local(), (from, to)));
         let old_name = table.name.local().to_owned();
         rename(&mut table.name);
-        // The deletes would fire the triggers of the original a second time.
-        table.expiry.iter_mut().for_each(|expiry| expiry.is_paused = true);
         let policies = table.rules.policies.iter_mut();
         policies.for_each(|policy| policy.rename_table(&old_name, table.name.local()));
         table.indexes.iter_mut().for_each(|index| rename(&mut index.name));

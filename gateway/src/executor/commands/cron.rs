@@ -3,7 +3,10 @@
 use futures::future::BoxFuture;
 use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::extensions::cron::{NAME, SCHEMA, SCRIPT, SEQUENCES, TABLES};
+use quorate_planner::catalog::extensions::cron::{
+    DATABASE_SETTING, LAUNCH_SETTING, NAME, SCHEMA, SCRIPT, SEQUENCES, TABLES, pause_warning,
+    table_of_jobs,
+};
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::extensions::ExtensionOp;
@@ -13,14 +16,13 @@ use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::types::Zone;
 
 use crate::DATABASE;
-use crate::executor::settings::defs::{CRON_DATABASE, CRON_ZONE};
+use crate::executor::settings::defs::CRON_ZONE;
 use crate::executor::settings::system_text;
 use crate::executor::{Executor, Situation};
 
 /// The database whose jobs are run, and the zone of their schedules.
 pub(crate) fn cron_settings(whole: &CatalogSnapshot) -> (DatabaseName, Zone) {
-    let name = Some(system_text(whole, CRON_DATABASE));
-    let home = name.filter(|name| ![DATABASE, "postgres"].contains(name)).map(Into::into);
+    let home = table_of_jobs(&whole.access().system).database().map(Into::into);
     (home, Zone::of_setting(system_text(whole, CRON_ZONE)).unwrap_or_else(Zone::utc))
 }
 
@@ -41,15 +43,19 @@ impl Executor {
         let DdlOp::Extension(op) = op else { return Ok(None) };
         let catalog = self.txn.catalog();
         match (op, catalog.extension(NAME)) {
-            (ExtensionOp::Create(new), None) if new.name == NAME => {
+            (ExtensionOp::Create(new), there) if new.name == NAME => {
                 let (home, _) = cron_settings(&self.gateway.catalog().current());
-                if home == self.client.home {
-                    return Ok(Some(SCRIPT.to_owned()));
+                let is_home = home == self.client.home;
+                let pause = is_home.then(|| self.pause_for_dump()).flatten();
+                if there.is_some() {
+                    return Ok(pause);
+                } else if is_home {
+                    return Ok(Some(pause.unwrap_or_default() + SCRIPT));
                 }
                 let name = home.as_deref().unwrap_or(DATABASE);
                 let message = format!("can only create extension in database {name}");
                 Err(SqlError::new(SqlState::RAISE_EXCEPTION, message)
-                    .with_hint(format!("ALTER SYSTEM SET {CRON_DATABASE} names another one.")))
+                    .with_hint(format!("ALTER SYSTEM SET {DATABASE_SETTING} names another one.")))
             }
             (ExtensionOp::Drop { names, cascade, .. }, Some(_))
                 if names.iter().any(|name| name == NAME) =>
@@ -58,6 +64,14 @@ impl Executor {
             }
             _ => Ok(None),
         }
+    }
+
+    /// The statement that keeps the jobs of a dump from running before the rest of it is there.
+    fn pause_for_dump(&self) -> Option<String> {
+        (self.settings.cached().loads_dump && self.privileges().is_superuser()).then(|| {
+            self.notices.note(&pause_warning());
+            format!("ALTER SYSTEM SET {LAUNCH_SETTING} = off;")
+        })
     }
 
     /// Runs statements as the first role, in the open transaction.

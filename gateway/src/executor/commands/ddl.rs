@@ -187,6 +187,9 @@ impl Executor {
         if is_new {
             self.temporary.made(op, &self.txn.catalog(), self.txn.savepoints_set());
         }
+        if let Some(warning) = op.warning_of_pause().filter(|_| self.settings.cached().loads_dump) {
+            self.notices.note(&warning);
+        }
         self.admin().warn_of_constraints(&before).await;
         Box::pin(self.warn_of_setting(op)).await;
         Ok(done)

@@ -43,6 +43,8 @@ pub struct CachedSettings {
     pub restricts_views: bool,
     /// Whether `CREATE FUNCTION` checks the body.
     pub checks_bodies: bool,
+    /// Whether the settings are those that every dump begins with: no such check, and no path.
+    pub loads_dump: bool,
     /// `standard_conforming_strings`
     pub has_standard_strings: bool,
     /// Whether `session_replication_role` is `replica`.
@@ -101,6 +103,8 @@ impl CachedSettings {
             row_security: is_on("row_security"),
             restricts_views: restricts_views(&settings.builtin(RESTRICTED_KINDS)),
             checks_bodies: is_on("check_function_bodies"),
+            loads_dump: !is_on("check_function_bodies")
+                && matches!(&*settings.builtin("search_path"), "" | "\"\""),
             has_standard_strings: is_on("standard_conforming_strings"),
             is_replica: settings.builtin("session_replication_role") == "replica",
             read_only: is_on("transaction_read_only"),

@@ -3,6 +3,7 @@
 //! A value that should change behaviour but is not implemented is refused, never ignored. A value
 //! that cannot change a result is accepted; for [`inert`] settings the client gets a notice.
 
+use quorate_planner::catalog::extensions::cron;
 use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::catalog::tables::places::LEADERS_SETTING;
 use quorate_planner::encodings::TextEncoding;
@@ -19,9 +20,7 @@ use crate::DATABASE;
 
 /// Whether the rows of any table expire.
 pub(crate) const EXPIRE_ROWS: &str = "quorate.expire_rows";
-/// The database whose jobs of `pg_cron` are run.
-pub(crate) const CRON_DATABASE: &str = "cron.database_name";
-/// The time zone of their schedules.
+/// The time zone of the schedules of `pg_cron`.
 pub(crate) const CRON_ZONE: &str = "cron.timezone";
 
 /// The most bytes in a text value.
@@ -173,7 +172,8 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("cpu_index_tuple_cost", Kind::Real(0.0, f64::MAX), "0.005"),
     inert("cpu_operator_cost", Kind::Real(0.0, f64::MAX), "0.0025"),
     inert("cpu_tuple_cost", Kind::Real(0.0, f64::MAX), "0.01"),
-    setting(CRON_DATABASE, Kind::Text, DATABASE),
+    setting(cron::DATABASE_SETTING, Kind::Text, DATABASE),
+    setting(cron::LAUNCH_SETTING, Kind::Bool, "on"),
     setting(CRON_ZONE, Kind::Zone, "GMT"),
     inert("cursor_tuple_fraction", Kind::Real(0.0, 1.0), "0.1"),
     setting("data_directory_mode", Kind::Fixed, "0700"),

@@ -1,5 +1,6 @@
 //! The settings that have an effect only where some statements store them.
 
+use quorate_planner::catalog::extensions::cron;
 use quorate_planner::catalog::names::folding::FOLDING_SETTING;
 use quorate_planner::catalog::roles::hba::ONLY_DATABASE;
 use quorate_planner::catalog::tables::places::LEADERS_SETTING;
@@ -7,7 +8,7 @@ use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::roles::RoleOp;
 use quorate_planner::error::{SqlError, SqlState};
 
-use super::defs::{CRON_DATABASE, CRON_ZONE, EXPIRE_ROWS};
+use super::defs::{CRON_ZONE, EXPIRE_ROWS};
 
 /// What a statement sets a value for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +41,8 @@ pub(crate) fn without_effect(name: &str, level: Level) -> Option<SqlError> {
     let (levels, statements): (&[Level], _) = match &*name {
         "quorate.check_interval"
         | "quorate.max_slot_age"
-        | CRON_DATABASE
+        | cron::DATABASE_SETTING
+        | cron::LAUNCH_SETTING
         | CRON_ZONE
         | EXPIRE_ROWS => (&[Level::System], "ALTER SYSTEM"),
         LEADERS_SETTING | FOLDING_SETTING => {

@@ -35,9 +35,13 @@ pub(crate) fn system_duration(
 
 /// Whether the rows of any table expire.
 pub(crate) fn expires_rows(catalog: &quorate_planner::catalog::CatalogSnapshot) -> bool {
-    let value = system_text(catalog, defs::EXPIRE_ROWS);
-    find(defs::EXPIRE_ROWS)
-        .is_some_and(|def| def.check(value, def.default).is_ok_and(|value| value == "on"))
+    system_flag(catalog, defs::EXPIRE_ROWS)
+}
+
+/// The value of a setting of the cluster that is on or off.
+pub(crate) fn system_flag(catalog: &quorate_planner::catalog::CatalogSnapshot, name: &str) -> bool {
+    let value = system_text(catalog, name);
+    find(name).is_some_and(|def| def.check(value, def.default).is_ok_and(|value| value == "on"))
 }
 
 /// The value of a setting of the cluster.

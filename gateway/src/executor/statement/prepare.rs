@@ -127,6 +127,9 @@ impl Executor {
                 (Some(plan), columns)
             }
             StatementKind::Ddl(op) => {
+                let dumped = self.settings.cached().loads_dump.then(|| op.as_dumped()).flatten();
+                let dumped = dumped.map(Box::new);
+                let op = dumped.as_deref().unwrap_or(op);
                 let planner = self.gateway.planner();
                 let catalog = self.txn.catalog();
                 let clock = self.gateway.kv().clock();

@@ -1,9 +1,11 @@
 //! The members of `pg_cron`. They are ordinary definitions, which `CREATE EXTENSION` makes.
 
+use quorate_types::error::{SqlError, SqlState};
 use quorate_types::names::QualifiedName;
 
+use crate::databases::MAIN;
 use crate::ids::ObjectId;
-use crate::roles::On;
+use crate::roles::{On, SystemSettings};
 use crate::store::snapshot::CatalogSnapshot;
 
 /// The name of the extension.
@@ -18,6 +20,24 @@ pub const TABLES: [&str; 2] = ["job", "job_run_details"];
 pub const SEQUENCES: [&str; 2] = ["jobid_seq", "runid_seq"];
 const ROUTINES: [&str; 6] =
     ["schedule", "schedule_in_database", "alter_job", "unschedule", "check_job", "check_login"];
+
+/// The setting that names the database whose jobs are run.
+pub const DATABASE_SETTING: &str = "cron.database_name";
+/// The setting that says whether any job is run.
+pub const LAUNCH_SETTING: &str = "cron.launch_active_jobs";
+
+/// The name of the table whose jobs are run, with its database.
+pub fn table_of_jobs(system: &SystemSettings) -> QualifiedName {
+    let database = system.0.get(DATABASE_SETTING).map(String::as_str);
+    let home = database.filter(|name| ![MAIN, "postgres"].contains(name));
+    QualifiedName::new(SCHEMA, TABLES[0]).with_database(home)
+}
+
+/// The warning of a restore or a dump that has paused the jobs.
+pub fn pause_warning() -> SqlError {
+    let message = format!("no job of {NAME} runs until ALTER SYSTEM RESET {LAUNCH_SETTING}");
+    SqlError::new(SqlState::WARNING, message)
+}
 
 impl CatalogSnapshot {
     /// The tables and sequences of `pg_cron`, whose contents a dump has.

@@ -1,5 +1,7 @@
 //! When the rows of a table expire. The storage parameters have CockroachDB's names.
 
+use quorate_types::error::{SqlError, SqlState};
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 /// The time at which a row expires.
@@ -16,6 +18,16 @@ pub const DELETE_BATCH: &str = "ttl_delete_batch_size";
 pub const SELECT_RATE: &str = "ttl_select_rate_limit";
 /// The most rows that are deleted in a second.
 pub const DELETE_RATE: &str = "ttl_delete_rate_limit";
+
+/// The warning for a table that a restore or a dump brings with its expiry paused.
+pub fn pause_warning(table: &QualifiedName) -> SqlError {
+    let message = format!(
+        "no row of {} expires until ALTER TABLE {} RESET ({PAUSE})",
+        table.dotted(),
+        table.without_database().sql_with_schema()
+    );
+    SqlError::new(SqlState::WARNING, message)
+}
 
 /// The expiry of a table's rows. `None` stands for a parameter's default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -5,11 +5,12 @@ use std::time::Duration;
 use quorate_bind::tree::Expr;
 use quorate_catalog::TableDef;
 use quorate_catalog::expressions::texts::Role;
-use quorate_catalog::expressions::{columns_of, parse};
+use quorate_catalog::expressions::{WITH_SETTINGS, columns_of, parse, with_settings_parts};
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::routines::Volatility;
 use quorate_catalog::tables::expiry::{
     DELETE_BATCH, DELETE_RATE, EXPRESSION, PAUSE, SCHEDULE, SELECT_BATCH, SELECT_RATE,
+    pause_warning,
 };
 use quorate_catalog::tables::options::invalid;
 use quorate_functions::time::crontab;
@@ -18,8 +19,10 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
 
+use super::TableOp;
 use super::options::replace_once;
 use crate::bind::Build;
+use crate::statement::DdlOp;
 
 /// The parameter whose reset removes all of them.
 const ALL: &str = "ttl";
@@ -130,7 +133,37 @@ impl ExpiryOptions {
         // With a constant in place of `'tomorrow'`, all rows would expire on that day.
         let timeless = Build { now_us: None, ..*build };
         timeless.resolve(sql, Some(table), &Role::Expiry).map_err(without_position)?;
+        // A run could not give its session these settings by their recorded name.
+        let expr = parse(sql)?;
+        let mut settings = with_settings_parts(&expr).into_iter().flat_map(|parts| parts.1);
+        if settings.any(|setting| setting.starts_with("pg_trgm.")) {
+            return Err(SqlError::unsupported(format_args!("a threshold in {EXPRESSION}")));
+        }
         check(sql, table, build)
+    }
+}
+
+impl DdlOp {
+    /// The statement as a dump means it, if it creates a table whose rows expire. The expiry is
+    /// paused, because the triggers and foreign keys that keep rows come after the rows. Settings
+    /// that the expression does not state are the defaults, and not those of the session.
+    pub fn as_dumped(&self) -> Option<Self> {
+        let Self::Table(TableOp::Create { options, .. }) = self else { return None };
+        let sql = options.expiry.sql.as_ref()?.as_ref()?;
+        let is_stated = with_settings_parts(&parse(sql).ok()?).is_some();
+        let sql = if is_stated { sql.clone() } else { format!("{WITH_SETTINGS}({sql}\n)") };
+        let mut dumped = self.clone();
+        if let Self::Table(TableOp::Create { options, .. }) = &mut dumped {
+            options.expiry.sql = Some(Some(sql));
+            options.expiry.is_paused.get_or_insert(true);
+        }
+        Some(dumped)
+    }
+
+    /// The warning for a statement of a dump that creates a table with its expiry paused.
+    pub fn warning_of_pause(&self) -> Option<SqlError> {
+        let Self::Table(TableOp::Create { name, options, .. }) = self else { return None };
+        (options.expiry.is_paused == Some(true)).then(|| pause_warning(name))
     }
 }
 
