@@ -74,7 +74,9 @@ async fn expire(gateway: Arc<Gateway>, table: Table, turn: Arc<Mutex<()>>) {
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         let database = table.name.database().unwrap_or(gateway.database());
-        let mut session = LocalSession::of_task(&gateway, (&table.owner, database), &SETTINGS)?;
+        let stated = table.settings.iter().filter_map(|setting| setting.split_once('='));
+        let settings = Vec::from_iter(SETTINGS.into_iter().chain(stated));
+        let mut session = LocalSession::of_task(&gateway, (&table.owner, database), &settings)?;
         session.for_upkeep(&registration);
         let mut run = Run { gateway: &gateway, table: &table, turn: &turn, session, left: None };
         run.list().await.map(|keys| (run, keys))
@@ -94,11 +96,14 @@ async fn expire(gateway: Arc<Gateway>, table: Table, turn: Arc<Mutex<()>>) {
 }
 
 /// A wider condition for `column + interval`, which an index on the column can answer. Months
-/// differ in length, so subtracting one is a few days off.
-fn indexable(sql: &str) -> Option<String> {
-    let (column, interval) = column_plus(&parse(sql).ok()?)?;
-    let has_months = interval.contains("mon") || interval.contains("year");
-    let slack = if has_months { " + interval '7 days'" } else { "" };
+/// differ in length, so subtracting one is a few days off. So do the days of a local zone.
+fn indexable(table: &Table) -> Option<String> {
+    let (column, interval) = column_plus(&parse(&table.expiry.sql).ok()?)?;
+    let slack = match interval.contains("mon") || interval.contains("year") {
+        true => " + interval '7 days'",
+        false if table.settings.is_empty() => "",
+        false => " + interval '2 hours'",
+    };
     Some(format!("{column} <= pg_catalog.now() - {interval}{slack} AND "))
 }
 
@@ -143,7 +148,7 @@ impl Run<'_> {
     /// Opens the cursor, and returns its first keys.
     async fn list(&mut self) -> SqlResult<Vec<String>> {
         let turn = self.turn;
-        let wider = indexable(&self.table.expiry.sql).unwrap_or_default();
+        let wider = indexable(self.table).unwrap_or_default();
         let declare = format!(
             "CLOSE ALL; DECLARE expired NO SCROLL CURSOR WITH HOLD FOR \
              SELECT ctid FROM {} WHERE {wider}{} LIMIT {LISTED_MAX}",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_planner::catalog::expressions::texts::has_call;
+use quorate_planner::catalog::expressions::{parse, printed, with_settings_parts};
 use quorate_planner::catalog::roles::{On, Rights, Sort};
 use quorate_planner::catalog::tables::Action;
 use quorate_planner::catalog::tables::expiry::Expiry;
@@ -26,7 +27,10 @@ pub(super) struct Table {
     /// How a statement names it. Children do not inherit the expiry.
     pub sql: String,
     pub owner: String,
+    /// The expiry, whose expression is without the settings that it states.
     pub expiry: Expiry,
+    /// The stated settings, as `name=value`.
+    pub settings: Vec<String>,
     /// The oids of the partitions that have another expiry.
     pub excluded: Vec<u32>,
     /// A trigger or an index that would run another role's code with the owner's rights.
@@ -37,7 +41,14 @@ impl Table {
     /// `None` if the table's rows do not expire now. The catalog is that of the table's database.
     pub fn of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<Self> {
         let def = catalog.table_by_id(id).filter(|_| expires_rows(catalog))?;
-        let expiry = def.expiry.as_deref().filter(|expiry| !expiry.is_paused)?.clone();
+        let mut expiry = def.expiry.as_deref().filter(|expiry| !expiry.is_paused)?.clone();
+        let mut settings = Vec::new();
+        if let Some((inner, stated)) =
+            parse(&expiry.sql).ok().as_ref().and_then(with_settings_parts)
+        {
+            settings.extend(stated.into_iter().map(str::to_owned));
+            expiry.sql = printed(inner);
+        }
         let owner = catalog.access().owner(On::Object(id));
         let partitions = catalog.with_partitions(def).into_iter().skip(1);
         let excluded = partitions.filter(|part| part.expiry.is_some());
@@ -48,6 +59,7 @@ impl Table {
             sql: def.sql_without_children(),
             owner: catalog.access().name_of(owner).to_owned(),
             expiry,
+            settings,
             excluded: excluded.map(|part| part.id.oid()).collect(),
             untrusted_code: untrusted_code(catalog, def, owner),
         })

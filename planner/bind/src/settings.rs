@@ -9,7 +9,9 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 pub use quorate_catalog::expressions::WITH_SETTINGS;
+use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::with_settings_parts;
+use quorate_catalog::routines;
 use quorate_functions::registry::Volatility;
 use quorate_functions::session::SessionValue;
 use quorate_types::array::element_of;
@@ -266,6 +268,20 @@ pub fn read_by(expr: &Expr) -> Settings {
         _ => Settings::new(),
     };
     all.extend(expr.args.iter().flat_map(read_by));
+    all
+}
+
+/// The settings that the stored text of an expression states.
+pub(crate) fn recorded(expr: &Expr, role: &Role, style: &FormatSettings) -> Settings {
+    let mut all = read_by(expr);
+    if matches!(role, Role::Expiry) {
+        // Unlike an index, it may read the local time, also in a routine.
+        let is_stable = expr.volatility() != routines::Volatility::Immutable;
+        all.extend(is_stable.then_some(Setting::TimeZone));
+        // Nodes of releases before 0.14.0 can run only an expiry that states no setting.
+        all.retain(|setting| setting.shown(style) != setting.shown(&FormatSettings::default()));
+    }
+    all.retain(|setting| setting.is_recorded());
     all
 }
 

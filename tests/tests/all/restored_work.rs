@@ -75,12 +75,9 @@ async fn restores_and_dumps_pause_expiry_and_jobs() {
 async fn an_expiry_keeps_the_zone_of_its_definition() {
     let database = Database::create().await;
     let client = bank::connect(&database.url(0)).await.expect("it answers");
-    let zoned = "CREATE FUNCTION zoned(timestamp) RETURNS timestamptz STABLE LANGUAGE plpgsql
-        AS 'BEGIN RETURN $1; END'";
-    text(&client, zoned).await;
     for (zone, expression) in [
         ("America/Los_Angeles", "made::timestamptz + interval '1 hour'"),
-        ("Asia/Tokyo", "zoned(made) + interval '1 hour'"),
+        ("Asia/Tokyo", "CASE WHEN made + '1 hour' < localtimestamp THEN now() END"),
     ] {
         text(&client, &format!("SET TimeZone = '{zone}'")).await;
         let table = format!(

@@ -238,7 +238,7 @@ impl<'a> Resolver<'a> {
         })?;
         self.check_schemas(notes.objects())?;
         self.check_types(notes.user_types.values().copied())?;
-        let read = settings::read_by(&original).into_iter().filter(|read| read.is_recorded());
+        let read = settings::recorded(&original, role, &settings).into_iter();
         let read: Vec<String> = read.map(|setting| literal(&setting.shown(&settings))).collect();
         // A query finds an index by the very tree of its expression.
         let compared = |mut value: Expr| match role.is_indexed() {

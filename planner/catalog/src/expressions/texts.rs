@@ -62,10 +62,7 @@ impl Role {
 
     /// Whether the expression is evaluated with its own settings instead of the session's.
     pub fn is_fixed(&self) -> bool {
-        !matches!(
-            self,
-            Self::Default(_) | Self::Check | Self::DomainCheck(_) | Self::Trigger | Self::Expiry
-        )
+        !matches!(self, Self::Default(_) | Self::Check | Self::DomainCheck(_) | Self::Trigger)
     }
 
     /// Whether the planner looks for the expression in queries.
