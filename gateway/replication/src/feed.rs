@@ -17,15 +17,31 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of a status update after its tag: three positions, a time and a flag.
 const STATUS_BYTES: usize = 33;
 
+/// A consumer that confirms only the last row of a transaction has its commit too, if it reports
+/// so long after that was sent.
+const COMMIT_DELIVERY_TIME: Duration = Duration::from_secs(3);
+
+/// What a consumer must confirm to have everything that was sent.
+#[derive(Clone, Copy)]
+struct Unconfirmed {
+    /// The position of the last message.
+    end: Lsn,
+    /// The position of the last message that is no commit.
+    last_change: Lsn,
+    sent_at: Duration,
+}
+
 /// The state of the conversation with a consumer.
 ///
 /// # Invariants
 /// * No keepalive names a position before which a transaction is still to be sent, because
 ///   consumers confirm those positions.
+/// * The slot's hold follows the stream only while `unconfirmed` is `None` (rule O4).
 pub struct Feed {
     claim: Arc<Claim>,
     clock: Arc<NodeClock>,
     progress: Progress,
+    unconfirmed: Option<Unconfirmed>,
     /// `wal_sender_timeout`; zero for no limit.
     timeout: Duration,
     heard_at: Duration,
@@ -43,7 +59,10 @@ impl Feed {
         let started_us = clock.physical().to_micros();
         let progress = Progress { started_us, sent: start, ..Progress::default() };
         claim.report(Some(progress));
+        // A consumer that starts further on has not confirmed what it skips.
+        let skipped = Unconfirmed { end: start, last_change: start, sent_at: clock.monotonic() };
         Self {
+            unconfirmed: (!claim.is_quiet_until(start)).then_some(skipped),
             claim,
             clock: clock.clone(),
             progress,
@@ -80,6 +99,10 @@ impl Feed {
             self.message.put_slice(&message.data);
             put(&self.message);
             self.spoke_at = self.clock.monotonic();
+            let before = self.unconfirmed.filter(|_| message.part == Part::Commit);
+            let last_change = before.map_or(message.position, |before| before.last_change);
+            self.unconfirmed =
+                Some(Unconfirmed { end: message.position, last_change, sent_at: self.spoke_at });
         }
         self.message = Vec::new();
         if batch.complete > self.progress.sent {
@@ -89,6 +112,18 @@ impl Feed {
                 self.keepalive(false, put);
             }
         }
+        if self.unconfirmed.is_none() {
+            self.claim.extend_quiet(self.progress.sent);
+        }
+    }
+
+    fn confirm(&mut self, flushed: Lsn) {
+        self.claim.confirm(flushed);
+        let now = self.clock.monotonic();
+        self.unconfirmed.take_if(|sent| {
+            flushed >= sent.end
+                || flushed >= sent.last_change && now > sent.sent_at + COMMIT_DELIVERY_TIME
+        });
     }
 
     /// Takes a message of the consumer.
@@ -103,7 +138,7 @@ impl Feed {
                 self.progress.replied_us = Some(self.clock.physical().to_micros());
                 self.owes_keepalive |= status[STATUS_BYTES - 1] != 0;
                 let [_, flushed, _] = self.progress.reported;
-                self.claim.confirm(flushed);
+                self.confirm(flushed);
                 self.claim.report(Some(self.progress));
             }
             // The feedback of a hot standby means nothing here.

@@ -221,13 +221,15 @@ impl SessionSlots {
         // Options are refused before the slot is taken, so that the client can try again at once.
         let slot = self.usable(name, temporary.as_deref()).await?;
         let plugin = plugins::open(&slot.plugin, options, writing)?;
-        let start = from.max(slot.confirmed);
+        let quiet = slot.quiet_for(plugin.selection());
+        let start = from.max(quiet.until);
         let stream = Stream::open(&self.slots, (name, self.database), plugin, start).await?;
         let consumer = self.consumer.lock().clone();
         let claim = match temporary {
             Some(claim) => claim,
             None => Arc::new(self.slots.claim(name, &consumer).await?),
         };
+        claim.begin_stream(quiet);
         Ok(Opened { claim, stream })
     }
 
@@ -243,8 +245,8 @@ impl SessionSlots {
                 slot.plugin
             )));
         }
-        let stream =
-            Stream::open(&self.slots, (name, self.database), plugin, slot.confirmed).await?;
+        let start = slot.quiet_for(plugin.selection()).until;
+        let stream = Stream::open(&self.slots, (name, self.database), plugin, start).await?;
         let upto = match call.upto.map(|upto| Group::before(Lsn(upto))) {
             Some(upto) if upto.end() <= self.slots.present() => upto,
             later => later.into_iter().fold(self.slots.after_all_commits().await, Group::min),

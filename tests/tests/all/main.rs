@@ -71,6 +71,7 @@ mod past_rights;
 mod pipelines;
 mod placement;
 mod prepared;
+mod quiet_slots;
 mod quoting;
 mod readers;
 mod recovery;

@@ -8,7 +8,7 @@ use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::stored::{self, Progress, Slot};
+use super::stored::{self, Progress, Quiet, Slot};
 use crate::position::{Group, Lsn};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -16,6 +16,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 struct State {
     confirmed: Lsn,
+    /// `None` until a stream is opened.
+    quiet: Option<Quiet>,
     progress: Option<Progress>,
     /// Why the slot can no longer be used.
     failure: Option<SqlError>,
@@ -48,6 +50,7 @@ impl Shared {
         let state = self.state.lock();
         (owner.seen_at, owner.progress) = (self.kv.clock().now(), state.progress);
         slot.confirmed = slot.confirmed.max(state.confirmed);
+        slot.quiet = state.quiet.clone().or(slot.quiet.take());
         Ok(slot)
     }
 
@@ -104,6 +107,23 @@ impl Claim {
         let present = Group::of(self.shared.kv.clock().last()).commit();
         let mut state = self.shared.state.lock();
         state.confirmed = state.confirmed.max(position.min(present));
+    }
+
+    /// Begins a stream that has nothing to send in a stretch.
+    pub(crate) fn begin_stream(&self, quiet: Quiet) {
+        self.shared.state.lock().quiet = Some(quiet);
+    }
+
+    /// Whether the stream has nothing before a position that the consumer has not confirmed.
+    pub(crate) fn is_quiet_until(&self, position: Lsn) -> bool {
+        self.shared.state.lock().quiet.as_ref().is_some_and(|quiet| quiet.until >= position)
+    }
+
+    /// Records that this holds for a position.
+    pub(crate) fn extend_quiet(&self, position: Lsn) {
+        if let Some(quiet) = &mut self.shared.state.lock().quiet {
+            quiet.until = quiet.until.max(position);
+        }
     }
 
     /// Records what the stream has reached; `None` when it has ended.

@@ -103,7 +103,7 @@ fn row_of(name: &str, slot: &Slot, now: Timestamp) -> SlotRow {
         database: slot.database,
         is_temporary: slot.is_temporary,
         confirmed: slot.confirmed.0,
-        lag_us: age_us(slot.confirmed),
+        lag_us: (now.to_micros() - slot.passed().to_micros()).max(0),
         is_lost: slot.lost.is_some(),
         user: slot.live_owner(now).map(user),
     }
@@ -190,6 +190,7 @@ impl Slots {
             is_temporary: *is_temporary,
             is_ready: false,
             confirmed: self.present(),
+            quiet: None,
             lost: None,
             owner: Some(self.owner(&claim, consumer)),
         };
@@ -268,12 +269,11 @@ impl Slots {
         loop {
             let mut all = self.read_all().await?;
             all.retain(|(_, slot)| slot.lost.is_none());
-            let passed = |slot: &Slot| Group::before(slot.confirmed).last();
-            let is_awaited = |slot: &Slot| slot.owner.is_some() && passed(slot) < wanted;
+            let is_awaited = |slot: &Slot| slot.owner.is_some() && slot.passed() < wanted;
             if !all.iter().any(|(_, slot)| is_awaited(slot))
                 || self.kv.clock().monotonic() > deadline
             {
-                return Ok(all.into_iter().map(|(name, slot)| (passed(&slot), name)).min());
+                return Ok(all.into_iter().map(|(name, slot)| (slot.passed(), name)).min());
             }
             runtime::pause(WATCH_INTERVAL).await;
         }
@@ -285,8 +285,7 @@ impl Slots {
     /// Their range does not answer.
     pub async fn lose_behind(&self, time: Timestamp) -> SqlResult<Vec<String>> {
         const WHY: &str = "FREE DROPPED STORAGE has cleared rows that its consumer had not read.";
-        let is_behind =
-            |slot: &Slot| slot.lost.is_none() && Group::before(slot.confirmed).last() < time;
+        let is_behind = |slot: &Slot| slot.lost.is_none() && slot.passed() < time;
         let mut lost = Vec::new();
         for (name, _) in self.read_all().await?.into_iter().filter(|(_, slot)| is_behind(slot)) {
             let is_lost = stored::change(&self.kv, &name, |slot| {
@@ -312,7 +311,7 @@ impl Slots {
         }
         catalog_of(&catalog, slot.database).ok()?;
         let limit = age_limit(&catalog);
-        let is_too_old = Group::before(slot.confirmed).last() < now.bound_before(limit);
+        let is_too_old = slot.passed() < now.bound_before(limit);
         let why = (is_too_old && !limit.is_zero()).then(|| {
             let seconds = limit.as_secs();
             format!("Its consumer was more than {seconds} s behind (quorate.max_slot_age).")
@@ -325,7 +324,7 @@ impl Slots {
         let txn = Txn::begin_fixed(self.kv.clone());
         let all = stored::all(&txn).await?;
         let kept = all.iter().filter(|(_, slot)| slot.lost.is_none());
-        let needed = kept.map(|(_, slot)| Group::before(slot.confirmed).last());
+        let needed = kept.map(|(_, slot)| slot.passed());
         let slots = all.iter().map(|(name, slot)| row_of(name, slot, txn.read_ts())).collect();
         *self.seen.lock() = Seen { oldest: needed.fold(txn.read_ts(), Timestamp::min), slots };
         for (name, slot) in &all {

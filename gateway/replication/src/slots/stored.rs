@@ -4,6 +4,7 @@
 //! The second has the position up to which SQL functions have consumed changes. Only their callers
 //! write it, in their transactions, so those conflict with nothing but each other.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use quorate_proto::Timestamp;
 use quorate_txn::keys::{SystemClass, system_key, system_prefix};
 use serde::{Deserialize, Serialize};
 
-use crate::position::Lsn;
+use crate::plugins::Selection;
+use crate::position::{Group, Lsn};
 
 /// A slot whose owner has been silent for so long is free again.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,6 +61,24 @@ pub(crate) struct Owner {
     pub progress: Option<Progress>,
 }
 
+/// A stretch after the confirmed position in which a stream had nothing to send.
+///
+/// It is kept apart from that position, because subscribers refuse a slot that is ahead of them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Quiet {
+    pub until: Lsn,
+    /// What the stream has asked for. Another one may have changes in the stretch.
+    publications: Option<BTreeSet<String>>,
+    has_messages: bool,
+}
+
+impl Quiet {
+    fn new(selection: &Selection, until: Lsn) -> Self {
+        let publications = selection.publications.clone().map(BTreeSet::from_iter);
+        Self { until, publications, has_messages: selection.has_messages }
+    }
+}
+
 /// A slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Slot {
@@ -70,6 +90,8 @@ pub(crate) struct Slot {
     /// The creator has chosen the first position.
     pub is_ready: bool,
     pub confirmed: Lsn,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quiet: Option<Quiet>,
     /// Why its changes have been given up.
     pub lost: Option<String>,
     pub owner: Option<Owner>,
@@ -107,6 +129,19 @@ impl Slot {
         {
             self.confirmed = self.confirmed.max(Lsn(u64::from_be_bytes(*position)));
         }
+    }
+
+    /// The stretch that a stream can skip. It is empty unless an equal stream has found it quiet.
+    pub fn quiet_for(&self, selection: &Selection) -> Quiet {
+        let known =
+            self.quiet.as_ref().filter(|quiet| **quiet == Quiet::new(selection, quiet.until));
+        Quiet::new(selection, known.map_or(self.confirmed, |quiet| quiet.until.max(self.confirmed)))
+    }
+
+    /// The time up to which the slot needs no changes.
+    pub fn passed(&self) -> Timestamp {
+        let quiet = self.quiet.iter().map(|quiet| quiet.until);
+        Group::before(quiet.fold(self.confirmed, Lsn::max)).last()
     }
 
     /// Moves the slot past what a transaction has consumed and not committed yet.

@@ -169,8 +169,11 @@ impl Output {
         while let Some(entry) = all.pop_of(Phase::Loose)? {
             self.put_entry(plugin, (group, group.row(all.count)), entry).await?;
         }
-        let Some(following) = all.count.checked_sub(1) else { return Ok(()) };
-        self.put((group, group.row(following)), Part::Content, plugin.begin(group)?).await?;
+        if all.count == 0 {
+            return Ok(());
+        }
+        // The beginning lies below the first row, so that confirming it confirms no row.
+        self.put((group, group.row(all.count)), Part::Content, plugin.begin(group)?).await?;
         while let Some(entry) = all.pop_earlier()? {
             self.put_entry(plugin, (group, group.row(all.count)), entry).await?;
         }
