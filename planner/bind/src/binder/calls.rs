@@ -154,10 +154,7 @@ impl Binder<'_> {
             {
                 Ok(name.clone())
             }
-            [.., schema, _] if !self.context.catalog.has_schema(schema) => {
-                error(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
-            }
-            _ => Ok(parts.join(".")),
+            _ => self.names().of_routine(&parts).map(|_| parts.join(".")),
         }
     }
 
