@@ -649,10 +649,13 @@ impl Binder<'_> {
     pub(super) fn nullif(&mut self, mut args: Vec<Expr>) -> SqlResult<Expr> {
         let other = args.remove(1);
         let value = args.remove(0);
-        let mut ty = resolve::nullif_type(&value.as_arg(), &other.as_arg())?;
+        let mut ty = match self.has_users_equality([&value, &other]) {
+            true if value.ty != PgType::Unknown => value.ty,
+            _ => resolve::nullif_type(&value.as_arg(), &other.as_arg())?,
+        };
         ty = if value.ty.plain() == ty { value.ty } else { ty };
         share(vec![self.shareable(value)], |shared| {
-            let is_equal = self.compare(CompareOp::Eq, shared[0].clone(), other)?;
+            let is_equal = self.compare_implied(CompareOp::Eq, shared[0].clone(), other)?;
             let value = self.convert(shared[0].clone(), ty, false)?;
             let null = match self.declared_type(&value) == ty {
                 true => self.cast(Expr::default(), ty)?,

@@ -171,7 +171,7 @@ impl Binder<'_> {
                 conditions.push(match operand.first() {
                     Some(operand) => {
                         let value = self.expr(condition)?;
-                        self.compare(CompareOp::Eq, operand.clone(), value)?
+                        self.compare_implied(CompareOp::Eq, operand.clone(), value)?
                     }
                     None => self.condition(condition, "CASE/WHEN")?,
                 });

@@ -249,7 +249,7 @@ impl Binder<'_> {
                 values.clone_from(&both);
                 ty = both[usize::from(keeps.right)].ty;
             }
-            on.push(self.compare(CompareOp::Eq, both.remove(0), both.remove(0))?);
+            on.push(self.compare_implied(CompareOp::Eq, both.remove(0), both.remove(0))?);
             let value = match keeps {
                 Keeps { left: true, right: true } => Expr::new(Kind::Coalesce, ty, values),
                 Keeps { right: true, .. } => values.remove(1),

@@ -9,7 +9,7 @@ use sqlparser::ast;
 use super::Binder;
 use super::calls::row_arguments;
 use super::expr::unnested;
-use super::operators::Side;
+use super::operators::{Side, Written};
 use super::sharing::{share, share_unless_volatile};
 use crate::tree::{Col, CompareOp, Expr, Kind};
 
@@ -27,7 +27,7 @@ fn is_cast_row(written: &ast::Expr, value: &Expr) -> bool {
     is_constructor && RowType::in_type(value.ty).is_some()
 }
 
-impl Binder<'_> {
+impl<'a> Binder<'a> {
     /// As in PostgreSQL, a column of an outer query counts as a constant.
     fn is_constant_item(&self, item: &Expr) -> bool {
         let is_outer = |col: &Col| self.facts[col.index()].level + 1 < self.levels.len();
@@ -38,18 +38,25 @@ impl Binder<'_> {
         Ok(self.all_fields(row)?.into_iter().map(|field| field.expr).collect())
     }
 
-    fn row_in_list(&mut self, fields: Vec<Expr>, list: &[ast::Expr]) -> SqlResult<Expr> {
+    fn row_in_list(
+        &mut self,
+        fields: Vec<Expr>,
+        op: &Written<'a>,
+        list: &[ast::Expr],
+    ) -> SqlResult<Expr> {
         let fields = fields.into_iter().map(|field| self.shareable(field)).collect();
         share(fields, |fields| {
             let equal = |item| match self.side(item)? {
-                Side::Fields(others) => self.compare_rows(CompareOp::Eq, fields.clone(), others),
+                Side::Fields(others) => {
+                    self.compare_rows((op, CompareOp::Eq), fields.clone(), others)
+                }
                 Side::Value(other) if is_cast_row(item, &other) => {
                     let others = self.field_values(other)?;
-                    self.compare_rows(CompareOp::Eq, fields.clone(), others)
+                    self.compare_rows((op, CompareOp::Eq), fields.clone(), others)
                 }
                 Side::Value(other) => {
                     let row = self.numbered_row(fields.clone())?;
-                    self.compare(CompareOp::Eq, row, other)
+                    self.compare_by((op, CompareOp::Eq), row, other)
                 }
             };
             Ok(Expr::any(list.iter().map(equal).collect::<SqlResult<_>>()?))
@@ -58,7 +65,12 @@ impl Binder<'_> {
 
     /// PostgreSQL puts several constants of the row's type into an array, whose elements it
     /// compares as whole values.
-    fn cast_row_in_list(&mut self, row: Expr, list: &[ast::Expr]) -> SqlResult<Expr> {
+    fn cast_row_in_list(
+        &mut self,
+        row: Expr,
+        op: &Written<'a>,
+        list: &[ast::Expr],
+    ) -> SqlResult<Expr> {
         let items = list.iter().map(|item| self.side(item)).collect::<SqlResult<Vec<_>>>()?;
         let is_constant = |item: &Side| match item {
             Side::Value(value) => self.is_constant_item(value),
@@ -79,23 +91,31 @@ impl Binder<'_> {
                     Side::Value(other) if !is_in_array && is_cast_row(written, &other) => {
                         self.field_values(other)?
                     }
-                    Side::Value(other) => return self.compare(CompareOp::Eq, row.clone(), other),
+                    Side::Value(other) => {
+                        return self.compare_by((op, CompareOp::Eq), row.clone(), other);
+                    }
                 };
                 let fields = self.field_values(row.clone())?;
-                self.compare_rows(CompareOp::Eq, fields, others)
+                self.compare_rows((op, CompareOp::Eq), fields, others)
             };
             let items = items.into_iter().zip(list).zip(are_constant);
             Ok(Expr::any(items.map(equal).collect::<SqlResult<_>>()?))
         })
     }
 
-    pub(super) fn in_list(&mut self, written: &ast::Expr, list: &[ast::Expr]) -> SqlResult<Expr> {
+    /// Whether a value is among the items. `op` is `=`, or `<>` for `NOT IN`.
+    pub(super) fn in_list(
+        &mut self,
+        written: &ast::Expr,
+        op: &Written<'a>,
+        list: &[ast::Expr],
+    ) -> SqlResult<Expr> {
         let value = match self.side(written)? {
             Side::Value(value) => self.shareable(value),
-            Side::Fields(fields) => return self.row_in_list(fields, list),
+            Side::Fields(fields) => return self.row_in_list(fields, op, list),
         };
         if is_cast_row(written, &value) {
-            return self.cast_row_in_list(value, list);
+            return self.cast_row_in_list(value, op, list);
         }
         let items = self.exprs(list)?;
         if value.ty == TID {
@@ -111,10 +131,18 @@ impl Binder<'_> {
         let common = common_type("IN", &args)
             .ok()
             .filter(|ty| constants.len() > 1 && RowType::in_type(*ty).is_none());
-        let Some(ty) = common.map(|ty| ty.without_modifier()) else {
+        let mut common = common.map(|ty| ty.without_modifier());
+        let is_users = |ty: &mut PgType| {
+            self.needs_users_code(&op.candidates, &op.symbol, [&value, &Expr::null(*ty)])
+        };
+        if let Some(ty) = common.take_if(is_users) {
+            let typed = constants.into_iter().map(|item| self.convert(item, ty, false));
+            constants = typed.collect::<SqlResult<_>>()?;
+        }
+        let Some(ty) = common else {
             constants.append(&mut others);
             return share_unless_volatile(value, |value| {
-                self.equals_any(value, constants).map(Expr::any)
+                self.equals_any(value, op, constants).map(Expr::any)
             });
         };
         let list = |binder: &mut Self, value: Expr| {
@@ -132,11 +160,19 @@ impl Binder<'_> {
         }
         share_unless_volatile(value, |value| {
             let listed = list(self, value.clone())?;
-            Ok(Expr::any([vec![listed], self.equals_any(value, others)?].concat()))
+            Ok(Expr::any([vec![listed], self.equals_any(value, op, others)?].concat()))
         })
     }
 
-    fn equals_any(&mut self, value: &Expr, items: Vec<Expr>) -> SqlResult<Vec<Expr>> {
-        items.into_iter().map(|item| self.compare(CompareOp::Eq, value.clone(), item)).collect()
+    fn equals_any(
+        &mut self,
+        value: &Expr,
+        op: &Written<'a>,
+        items: Vec<Expr>,
+    ) -> SqlResult<Vec<Expr>> {
+        items
+            .into_iter()
+            .map(|item| self.compare_by((op, CompareOp::Eq), value.clone(), item))
+            .collect()
     }
 }

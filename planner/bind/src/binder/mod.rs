@@ -7,7 +7,7 @@
 //!   `hypothetical`, `windows`.
 //! * Collations: `derivation`, `collations`, `locale`, `letter_case`.
 //! * Users' routines: `routines`, `overloads`, `inlining`; the names in their bodies: `variables`.
-//! * Users' other objects: `user_operators`, `user_ranges`.
+//! * Users' other objects: `user_operators`, `implied_operators`, `user_ranges`.
 //! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
 //! * Writes: `modify`, `insert`, `merge`, `triggers`; definitions: `stored`, `partitions`, `notes`.
 
@@ -26,6 +26,7 @@ mod folds;
 mod from;
 mod grouping;
 mod hypothetical;
+mod implied_operators;
 mod in_lists;
 mod inheritance;
 mod inlining;

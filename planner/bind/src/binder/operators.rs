@@ -57,18 +57,13 @@ pub(super) enum Side {
 
 /// An operator as it is written: its symbol, and the operators of users that it may stand for.
 pub(super) struct Written<'c> {
-    symbol: String,
-    candidates: Candidates<'c>,
+    pub symbol: String,
+    pub candidates: Candidates<'c>,
 }
 
 impl Written<'_> {
     pub fn built_in(symbol: &str) -> Self {
         Self { symbol: symbol.into(), candidates: Vec::new() }
-    }
-
-    fn is_built_in_for(&self, operands: [PgType; 2]) -> bool {
-        !operands.into_iter().any(super::catalog_operators::has_listed_operators)
-            && (self.candidates.is_empty() || super::has_operator(&self.symbol, &operands))
     }
 }
 
@@ -78,7 +73,12 @@ impl<'a> Binder<'a> {
         Written { candidates: self.operators_of(op, &symbol), symbol }
     }
 
-    fn apply(&mut self, op: &Written<'a>, left: Expr, right: Expr) -> SqlResult<Expr> {
+    fn is_built_in(&self, op: &Written<'a>, operands: [&Expr; 2]) -> bool {
+        !operands.iter().any(|value| super::catalog_operators::has_listed_operators(value.ty))
+            && !self.needs_users_code(&op.candidates, &op.symbol, operands)
+    }
+
+    pub(super) fn apply(&mut self, op: &Written<'a>, left: Expr, right: Expr) -> SqlResult<Expr> {
         if op.candidates.is_empty() && self.context.catalog.casts().next().is_none() {
             return self.operator(&op.symbol, left, right);
         }
@@ -189,7 +189,7 @@ impl<'a> Binder<'a> {
         }
         match (left, self.side(right)?, comparison(symbol)) {
             (Side::Fields(left), Side::Fields(right), Some(op)) => {
-                self.compare_rows(op, left, right)
+                self.compare_rows((&written, op), left, right)
             }
             (Side::Fields(left), Side::Fields(right), _) if *op == BinaryOperator::Overlaps => {
                 match (left.len(), right.len()) {
@@ -331,13 +331,14 @@ impl<'a> Binder<'a> {
 
     pub(super) fn compare_rows(
         &mut self,
-        op: CompareOp,
+        (written, op): (&Written<'a>, CompareOp),
         left: Vec<Expr>,
         right: Vec<Expr>,
     ) -> SqlResult<Expr> {
         check_lengths(&left, &right)?;
         if matches!(op, CompareOp::Eq | CompareOp::Ne) {
-            let pairs = left.into_iter().zip(right).map(|(a, b)| self.compare(op, a, b));
+            let pairs =
+                left.into_iter().zip(right).map(|(a, b)| self.compare_by((written, op), a, b));
             let pairs = pairs.collect::<SqlResult<_>>()?;
             return Ok(if op == CompareOp::Eq { Expr::all(pairs) } else { Expr::any(pairs) });
         }
@@ -382,7 +383,8 @@ impl<'a> Binder<'a> {
                 self.between(expr, low, high).map(|expr| negated_if(*negated, expr))
             }
             E::InList { expr, list, negated } => {
-                self.in_list(expr, list).map(|expr| negated_if(*negated, expr))
+                let op = self.implied(if *negated { "<>" } else { "=" });
+                self.in_list(expr, &op, list).map(|expr| negated_if(*negated, expr))
             }
             E::InSubquery { expr, subquery, negated } => {
                 let left = self.fields_or_value(expr)?;
@@ -390,14 +392,8 @@ impl<'a> Binder<'a> {
                 if is_inner && let Some(test) = self.ctid_in_sets(&left, subquery)? {
                     return Ok(Some(negated_if(*negated, test)));
                 }
-                self.quantified_query(
-                    left,
-                    &Written::built_in("="),
-                    subquery,
-                    SubqueryKind::Any,
-                    false,
-                )
-                .map(|expr| negated_if(*negated, expr))
+                self.quantified_query(left, &self.implied("="), subquery, SubqueryKind::Any, false)
+                    .map(|expr| negated_if(*negated, expr))
             }
             E::AnyOp { left, compare_op, right, is_some: _ } => {
                 self.quantified(left, &self.written(compare_op), right, false)
@@ -443,7 +439,7 @@ impl<'a> Binder<'a> {
         if escape.is_some() && (is_any || all.is_some()) {
             return Err(SqlError::syntax("syntax error at or near \"ESCAPE\""));
         }
-        let written = Written { symbol: symbol.into(), candidates: self.operators_named(symbol) };
+        let written = self.implied(symbol);
         if let Some(array) = all {
             return self.quantified(value, &written, &array, true);
         }
@@ -500,6 +496,9 @@ impl<'a> Binder<'a> {
             {
                 Ok(value.is_null())
             }
+            (left, right) if self.has_users_equality([&left, &right]) => {
+                self.same_by_user(left, right)
+            }
             (left, right) => match self.comparable("=", left, right)? {
                 both if both[0].ty == TID => self.same_row_ids(both),
                 both => Ok(Expr::test(Kind::Same, both)),
@@ -527,8 +526,11 @@ impl<'a> Binder<'a> {
             let low = self.expr(low)?;
             let high = self.expr(high)?;
             return share(vec![self.shareable(value)], |shared| {
-                let above = self.compare(CompareOp::Ge, shared[0].clone(), low)?;
-                Ok(Expr::all(vec![above, self.compare(CompareOp::Le, shared[0].clone(), high)?]))
+                let above = self.compare_implied(CompareOp::Ge, shared[0].clone(), low)?;
+                Ok(Expr::all(vec![
+                    above,
+                    self.compare_implied(CompareOp::Le, shared[0].clone(), high)?,
+                ]))
             });
         }
         let mut ranges = vec![within(self, low, high)?];
@@ -561,8 +563,8 @@ impl<'a> Binder<'a> {
                 );
             }
         };
-        let Some(op) = comparison(symbol).filter(|_| written.is_built_in_for([value.ty, element]))
-        else {
+        let is_built_in = self.is_built_in(written, [&value, &Expr::null(element)]);
+        let Some(op) = comparison(symbol).filter(|_| is_built_in) else {
             return self.quantified_elements(value, written, array, is_all);
         };
         let stand_in = self.as_element_of(Expr::null(element), &array);
@@ -656,7 +658,7 @@ impl<'a> Binder<'a> {
         let mut operands = Vec::new();
         for (field, other) in left.into_iter().zip(&right) {
             let comparable = match comparison(symbol)
-                .filter(|_| written.is_built_in_for([field.ty, other.ty]))
+                .filter(|_| self.is_built_in(written, [&field, other]))
             {
                 Some(_) => self.comparable(symbol, field, other.clone()).map(|[expr, _]| expr)?,
                 None => self.known(field)?,
@@ -665,7 +667,7 @@ impl<'a> Binder<'a> {
         }
         let test = match (comparison(symbol), right.len()) {
             (_, 1) => self.apply(written, operands.remove(0), right.remove(0))?,
-            (Some(op), _) => self.compare_rows(op, operands, right)?,
+            (Some(op), _) => self.compare_rows((written, op), operands, right)?,
             _ => {
                 return Err(SqlError::unsupported(format_args!(
                     "the operator {symbol} between rows"

@@ -1,7 +1,8 @@
 //! Decides between a user's routine and the built-in functions of the same name, by their rows in
 //! `pg_proc`. A routine that wins wrongly runs with the rights of everybody who calls the function.
 
-use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, catalog_first, type_named};
+use quorate_catalog::built_in::{PG_OPERATOR, PG_PROC, PG_TYPE, Row, catalog_first, type_named};
+use quorate_catalog::listed::operators::Operator;
 use quorate_catalog::names::Names;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{RoutineType, built_in};
@@ -143,6 +144,34 @@ pub(super) fn meant_rows(catalog: &CatalogSnapshot, name: &str, written: &Argume
     let fit_of = |row: Row| Some(fit(catalog, written, &parameters_of(row, written)?));
     let best = PG_PROC.named(name).map(fit_of).max().flatten();
     catalog_first(PG_PROC.named(name).filter(|row| fit_of(*row) == best).collect())
+}
+
+/// The types of a built-in operator's one or two operands.
+pub(super) fn operands_of(row: Row) -> Vec<u32> {
+    let sides = ["oprleft", "oprright"].map(|side| row.number::<u32>(side));
+    sides.into_iter().filter(|oid| *oid != 0).collect()
+}
+
+/// Whether built-in operators take the operands too, but a user's operator fits them better.
+pub(super) fn beats_built_in_operators(
+    catalog: &CatalogSnapshot,
+    operator: &Operator,
+    written: &Arguments,
+) -> bool {
+    let given = Vec::from_iter(written.values().map(|value| value.ty));
+    let takes_all = |types: &Vec<u32>| {
+        types.len() == given.len() && types.iter().zip(&given).all(|(to, ty)| takes(*to, *ty))
+    };
+    let rivals = PG_OPERATOR.named(&operator.symbol).map(operands_of).filter(takes_all);
+    let rivals = Vec::from_iter(rivals);
+    // A literal is first taken for a value of the other operand's type.
+    let is_typed = |ty: &&PgType| **ty != PgType::Unknown;
+    let typed = given.iter().find(is_typed).unwrap_or(&PgType::Unknown);
+    let assumed = given.iter().map(|ty| if is_typed(&ty) { ty.oid() } else { typed.oid() });
+    let declared = Vec::from_iter(operator.operands.iter().map(|ty| ty.oid(catalog)));
+    let best = rivals.iter().map(|types| fit(catalog, written, types)).max();
+    !rivals.contains(&assumed.collect())
+        && best.is_some_and(|best| fit(catalog, written, &declared) > best)
 }
 
 /// The type that a function takes for each written argument; `None` if it cannot take them.

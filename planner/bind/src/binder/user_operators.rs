@@ -1,8 +1,9 @@
 //! The operators and casts of users.
 //!
-//! No operator of a user takes types that a built-in one of its symbol takes, so the two never
-//! compete. A stored text names its operators, and has the function of a cast in its place, so a
-//! later `CREATE` or `DROP` cannot change its meaning.
+//! No operator of a user takes types that a built-in one of its symbol takes, so the two
+//! compete only for operands that are converted, such as a literal. A stored text names its
+//! operators, and has the function of a cast in its place, so a later `CREATE` or `DROP` cannot
+//! change its meaning.
 
 use quorate_catalog::ObjectId;
 use quorate_catalog::built_in::{PG_OPERATOR, Row};
@@ -25,7 +26,7 @@ use sqlparser::ast::BinaryOperator;
 
 use super::access::Access;
 use super::overloads::{Arguments, chosen};
-use super::precedence::takes;
+use super::precedence::{beats_built_in_operators, operands_of, takes};
 use super::{Binder, error};
 use crate::tree::Expr;
 
@@ -36,8 +37,7 @@ pub(super) type Candidates<'c> = Vec<(&'c ListedDef, &'c Operator)>;
 /// Those of `intarray` do not count, because databases without it define their own.
 pub fn has_operator(symbol: &str, operands: &[PgType]) -> bool {
     let fits = |row: Row| {
-        let sides = ["oprleft", "oprright"].map(|side| row.number::<u32>(side));
-        let sides = Vec::from_iter(sides.into_iter().filter(|oid| *oid != 0));
+        let sides = operands_of(row);
         sides.len() == operands.len() && sides.iter().zip(operands).all(|(to, ty)| takes(*to, *ty))
     };
     PG_OPERATOR.named(symbol).filter(|row| row.extension() != Some("intarray")).any(fits)
@@ -80,8 +80,7 @@ impl<'a> Binder<'a> {
         let catalog = self.context.catalog;
         let oid_of = |ty: &RoutineType| ty.values(catalog).ok().flatten().map(|ty| ty.oid());
         let hides = |row: Row| {
-            let sides = ["oprleft", "oprright"].map(|side| row.number::<u32>(side));
-            let sides = sides.into_iter().filter(|oid| *oid != 0).map(Some);
+            let sides = operands_of(row).into_iter().map(Some);
             row.extension().is_some()
                 && sides.eq(operator.operands.iter().map(oid_of))
                 && self.names().comes_first(row.extension(), def.name.schema()) == Some(true)
@@ -116,6 +115,52 @@ impl<'a> Binder<'a> {
         }
     }
 
+    /// The user's operator that fits the operands best, and whether it also fits them better than
+    /// the built-in ones.
+    fn best_operator(
+        &self,
+        candidates: &Candidates<'a>,
+        operands: &[Expr],
+    ) -> Option<(&'a ListedDef, &'a Operator, bool)> {
+        let mut overloads: Vec<(Overload, (&ListedDef, &Operator))> = Vec::new();
+        for candidate in candidates {
+            let wanted = self.wanted_by(candidate.1, operands);
+            let is_new =
+                |args: &Vec<PgType>| overloads.iter().all(|(known, _)| known.args != *args);
+            let overload =
+                wanted.filter(is_new).map(|args| Overload { args, ret: PgType::Unknown });
+            overloads.extend(overload.map(|overload| (overload, *candidate)));
+        }
+        let args =
+            Vec::from_iter(operands.iter().filter(|_| !overloads.is_empty()).map(Expr::as_arg));
+        let Choice::One(best) = choose(&args, true, overloads.iter().map(|(overload, _)| overload))
+        else {
+            return None;
+        };
+        let given = operands.iter().map(|value| value.ty.without_modifier());
+        let (def, operator) = overloads.iter().find(|(overload, _)| overload == best)?.1;
+        let wins = given.eq(best.args.iter().copied())
+            || beats_built_in_operators(self.context.catalog, operator, &positional(operands));
+        Some((def, operator, wins))
+    }
+
+    /// Whether a binary operator means one of a user, or needs a user's implicit cast.
+    pub(super) fn needs_users_code(
+        &self,
+        candidates: &Candidates<'a>,
+        symbol: &str,
+        operands: [&Expr; 2],
+    ) -> bool {
+        let is_cast = |value: &&Expr| self.casts_of(value.ty, Context::Implicit).next().is_some();
+        let best = match candidates.is_empty() {
+            true => None,
+            false => self.best_operator(candidates, &operands.map(Expr::clone)),
+        };
+        matches!(best, Some((_, _, true)))
+            || (best.is_some() || operands.iter().any(is_cast))
+                && !has_operator(symbol, &operands.map(|value| value.ty))
+    }
+
     /// The call of a user's operator, or else what `built_in` makes of the operands.
     pub(super) fn operation(
         &mut self,
@@ -124,29 +169,10 @@ impl<'a> Binder<'a> {
         built_in: impl Fn(&mut Self, Vec<Expr>) -> SqlResult<Expr>,
     ) -> SqlResult<Expr> {
         self.with_implicit_casts(operands, |binder, operands| {
-            let mut overloads: Vec<(Overload, &(&ListedDef, &Operator))> = Vec::new();
-            for candidate in candidates {
-                let wanted = binder.wanted_by(candidate.1, &operands);
-                let is_new =
-                    |args: &Vec<PgType>| overloads.iter().all(|(known, _)| known.args != *args);
-                let overload =
-                    wanted.filter(is_new).map(|args| Overload { args, ret: PgType::Unknown });
-                overloads.extend(overload.map(|overload| (overload, candidate)));
-            }
-            let args =
-                Vec::from_iter(operands.iter().filter(|_| !overloads.is_empty()).map(Expr::as_arg));
-            let Choice::One(best) =
-                choose(&args, true, overloads.iter().map(|(overload, _)| overload))
-            else {
+            let Some((def, operator, wins)) = binder.best_operator(candidates, &operands) else {
                 return built_in(binder, operands);
             };
-            let is_exact = operands
-                .iter()
-                .map(|value| value.ty.without_modifier())
-                .eq(best.args.iter().copied());
-            let found = overloads.iter().find(|(overload, _)| overload == best);
-            let (def, operator) = found.ok_or_else(|| SqlError::internal("a lost operator"))?.1;
-            match (!is_exact).then(|| built_in(binder, operands.clone())) {
+            match (!wins).then(|| built_in(binder, operands.clone())) {
                 Some(Err(error)) if is_unresolved(&error) => {}
                 Some(result) => return result,
                 None => {}
