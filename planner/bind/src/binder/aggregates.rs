@@ -72,6 +72,7 @@ impl Binder<'_> {
         let key = |item| {
             let (expr, direction) = order_item(item)?;
             let expr = self.expr(expr)?;
+            self.check_has_order(&expr)?;
             self.sort_key(expr, direction)
         };
         order.iter().map(key).collect()

@@ -76,6 +76,7 @@ impl Binder<'_> {
         let collation = self.common_collation(&*values).collation;
         let mut first_row = None;
         for value in values {
+            self.check_has_order(value)?;
             let plain = value.ty;
             *value = self.in_order(std::mem::take(value), collation)?;
             if RowType::in_type(plain).is_some() && (value.ty != plain || first_row.is_some()) {
@@ -114,6 +115,7 @@ impl Binder<'_> {
         ty: PgType,
     ) -> SqlResult<PgType> {
         let ("min" | "max", [value]) = (name, args) else { return Ok(ty) };
+        self.check_has_order(value)?;
         let plain = value.ty;
         *value = self.ordered(std::mem::take(value))?;
         Ok(if value.ty == plain { ty } else { value.ty })

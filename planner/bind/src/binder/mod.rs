@@ -174,6 +174,8 @@ struct Facts {
     is_collated: bool,
     /// Whether the sides of a `UNION ALL` give it different collations.
     is_indeterminate: bool,
+    /// Whether its values are `xmin`, or are computed from it.
+    has_versions: bool,
 }
 
 /// The state of binding one statement.
@@ -504,6 +506,7 @@ impl<'a> Binder<'a> {
             merges: Cols::new(),
             is_collated: false,
             is_indeterminate: false,
+            has_versions: false,
             collation,
         });
         col
@@ -517,6 +520,7 @@ impl<'a> Binder<'a> {
         self.columns[col.index()].domain = self.domain_of(expr);
         let derived = self.collation_of(expr);
         let is_indeterminate = self.is_indeterminate(expr);
+        self.facts[col.index()].has_versions = self.has_versions(expr);
         let facts = &mut self.facts[col.index()];
         facts.collation = derived.of_column();
         facts.is_collated = derived.origin == quorate_types::collation::Origin::Explicit;
@@ -529,6 +533,8 @@ impl<'a> Binder<'a> {
     fn result_column(&mut self, name: &str, ty: PgType, operands: &[Expr]) -> Col {
         let col = self.new_column(name, ty);
         self.facts[col.index()].collation = self.result_collation(ty, operands);
+        self.facts[col.index()].has_versions =
+            name != "count" && operands.iter().any(|operand| self.has_versions(operand));
         col
     }
 

@@ -251,6 +251,7 @@ impl Binder<'_> {
         for item in tail.order {
             let (expr, direction) = order_item(item)?;
             let expr = self.listed_or_new(expr, list, "ORDER BY")?;
+            self.check_has_order(&expr)?;
             order.push(self.sort_key(expr.clone(), direction)?);
             sorted.push(self.known(expr)?);
         }

@@ -1,11 +1,13 @@
 //! The system column `xmin`. It identifies a version of a row, and is no transaction's id.
 
+use quorate_functions::row_ids::CTID;
 use quorate_functions::transactions::Question;
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::items::{Attribute, Item};
 use super::{Binder, error};
-use crate::tree::Expr;
+use crate::tree::{Expr, Kind};
 
 /// The name of the column.
 pub(super) const NAME: &str = "xmin";
@@ -48,10 +50,31 @@ impl Binder<'_> {
             [version] => {
                 self.versions.reads += 1;
                 self.check_versions()?;
+                for col in version.expr.columns() {
+                    self.facts[col.index()].has_versions = true;
+                }
                 Ok(Some(self.read(version)))
             }
             _ => error(SqlState::AMBIGUOUS_COLUMN, "column reference \"xmin\" is ambiguous"),
         }
+    }
+
+    /// Whether a value is computed from `xmin`, other than through a condition.
+    #[recursive::recursive]
+    pub(super) fn has_versions(&self, value: &Expr) -> bool {
+        match &value.kind {
+            _ if self.versions.reads == 0 || value.ty == PgType::Bool => false,
+            // It contains the version, but is ordered by the key.
+            _ if value.calls(CTID) => false,
+            Kind::Column(col) => self.facts[col.index()].has_versions,
+            Kind::Subquery(subquery) => self.has_versions(&subquery.value),
+            _ => value.args.iter().any(|arg| self.has_versions(arg)),
+        }
+    }
+
+    /// Refuses to sort a value, or to compare it by order, if it is computed from `xmin`.
+    pub(super) fn check_has_order(&self, value: &Expr) -> SqlResult<()> {
+        if self.has_versions(value) { Err(is_no_id("an order over xmin")) } else { Ok(()) }
     }
 
     /// Refuses a call that takes `xmin` for the id of a transaction.
