@@ -132,6 +132,7 @@ pub fn assign_unrecorded(style: &mut FormatSettings, name: &str, value: &str) {
     let threshold = THRESHOLDS.iter().position(|known| *known == name);
     match (name.as_str(), threshold, value.trim().parse::<f64>()) {
         ("bytea_output", ..) => style.escapes_bytea = value.eq_ignore_ascii_case("escape"),
+        ("xmloption", ..) => style.reads_xml_documents = value.eq_ignore_ascii_case("document"),
         ("extra_float_digits", _, Ok(digits)) => {
             style.float_digits = digits.round_ties_even().min(1.0) as i8;
         }

@@ -11,8 +11,8 @@ use quorate_ddl::{DdlOp, syntax};
 use quorate_syntax::asof::{self, AsOf};
 use quorate_syntax::fingerprint::{self, Literal};
 use quorate_syntax::{chains, grammar, locate, tokens};
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{FormatSettings, PgType};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::kind::StatementKind;
@@ -37,6 +37,8 @@ pub struct Statement {
     pub notices: Vec<SqlError>,
     /// Whether the statement is the query of a cursor.
     pub of_cursor: bool,
+    /// The settings under which the statement was prepared.
+    pub prepared_in: Option<FormatSettings>,
     /// The names in a command that have three parts or more.
     long_names: Vec<Vec<String>>,
     tokens: Arc<[TokenWithSpan]>,
@@ -104,6 +106,7 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
         as_of: None,
         notices: Vec::new(),
         of_cursor: false,
+        prepared_in: None,
         long_names: if is_command { long_names(&tokens) } else { Vec::new() },
         tokens: Arc::from([]),
         whole: Arc::clone(whole),
@@ -127,6 +130,23 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
 }
 
 impl Statement {
+    /// The settings with which the quoted literals are read, if there are any and the session's
+    /// have changed. As in PostgreSQL, a prepared statement keeps the values of its literals.
+    pub fn literal_style(&self, current: &FormatSettings) -> Option<FormatSettings> {
+        let is_quoted = |token: &TokenWithSpan| {
+            matches!(
+                token.token,
+                Token::SingleQuotedString(_)
+                    | Token::DollarQuotedString(_)
+                    | Token::EscapedStringLiteral(_)
+                    | Token::UnicodeStringLiteral(_)
+            )
+        };
+        let has_quotes =
+            || self.lifted_types().any(|ty| ty.is_none()) || self.tokens.iter().any(is_quoted);
+        self.prepared_in.filter(|style| style != current && has_quotes())
+    }
+
     /// The text that the statement is a part of, with the comments around it.
     pub fn source(&self) -> &str {
         &self.whole

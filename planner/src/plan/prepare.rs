@@ -118,6 +118,8 @@ struct CacheKey {
     statement: Arc<str>,
     /// The text itself, not the fingerprint.
     literal: bool,
+    /// [`Statement::literal_style`]
+    literal_style: Option<FormatSettings>,
     home: DatabaseName,
     settings: Settings,
     params: Vec<Option<PgType>>,
@@ -265,9 +267,11 @@ impl Planner {
         settings: &Settings,
         params: &[Option<PgType>],
     ) -> SqlResult<Arc<Prepared>> {
+        let literal_style = statement.literal_style(&settings.style);
         let key = |text: &Arc<str>, literal: bool| CacheKey {
             statement: Arc::clone(text),
             literal,
+            literal_style,
             home: catalog.home().clone(),
             settings: Settings { viewer: None, ..settings.clone() },
             params: params.to_vec(),
@@ -277,7 +281,7 @@ impl Planner {
             return Ok(found);
         }
         let mut literal_key = key(&statement.text, true);
-        if !statement.lifted.is_empty()
+        if (!statement.lifted.is_empty() || literal_style.is_some())
             && let Some(found) = self.kept(&mut literal_key, settings.viewer, catalog)
         {
             return Ok(found);
@@ -286,10 +290,18 @@ impl Planner {
         types.resize(statement.params.max(params.len()), None);
         let declared = types.len();
         let plan = |tree: ast::Statement, types, lifted| {
-            let plan = || self.plan(&tree, (catalog, settings), (types, declared), lifted);
+            let plan = || {
+                self.plan(&tree, (catalog, settings), (types, declared), (lifted, literal_style))
+            };
             let (plan, dependencies) = Dependencies::record(catalog, || guarded(plan).flatten());
             plan.map(|plan| (plan, dependencies))
         };
+        if literal_style.is_some() {
+            // A lifted literal would be read with the current settings.
+            return Ok(
+                self.keep(literal_key, plan(statement.tree_with_literals()?, types, &[][..])?)
+            );
+        }
         let all_types = types.iter().copied().chain(statement.lifted_types()).collect();
         match plan(statement.tree()?, all_types, &statement.lifted[..]) {
             Ok(prepared) => Ok(self.keep(lifted_key, prepared)),
@@ -307,13 +319,14 @@ impl Planner {
         tree: &ast::Statement,
         (catalog, settings): (&Arc<CatalogSnapshot>, &Settings),
         (params, declared): (Vec<Option<PgType>>, usize),
-        lifted: &[Literal],
+        (lifted, literal_style): (&[Literal], Option<FormatSettings>),
     ) -> SqlResult<Prepared> {
         let (explain, tree) = explain::options_of(tree)?;
         let count = params.len();
         let build = settings.build(catalog);
         let binder = build.binder(settings.purpose(), params).leasing_row_types().for_client();
         let bound = binder
+            .with_literal_style(literal_style)
             .with_lifted(if lifted.is_empty() { usize::MAX } else { declared })
             .statement(tree)?;
         // The first plan is made for the literals at hand, unless the client's values come first.

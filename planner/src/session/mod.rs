@@ -464,7 +464,12 @@ impl Session for SessionValues {
     }
 
     fn raise(&self, notice: Notice) {
-        if let Some(notices) = &self.notices {
+        // The session applies its own level when it sends the notice.
+        let clause =
+            self.routines.as_ref().and_then(|of| of.overrides.setting("client_min_messages"));
+        if let Some(notices) = &self.notices
+            && clause.is_none_or(|lowest| quorate_types::notice::is_shown(notice.severity, lowest))
+        {
             notices.raise(notice);
         }
     }

@@ -30,6 +30,9 @@ pub struct FormatSettings {
     /// The thresholds of `pg_trgm` in millionths: for similarity, word similarity and strict word
     /// similarity.
     pub similarities: [u32; 3],
+    /// `xmloption = document`
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_xml_documents: bool,
 }
 
 impl Default for FormatSettings {
@@ -42,6 +45,7 @@ impl Default for FormatSettings {
             escapes_bytea: false,
             words: Config::default(),
             similarities: [300_000, 600_000, 500_000],
+            reads_xml_documents: false,
         }
     }
 }

@@ -79,6 +79,8 @@ impl Executor {
         let stays = stays || self.restriction != Restriction::None;
         // Nor would its commit check the claim of a task (rule J1).
         let stays = stays || quorate_kvclient::claims::held().is_some();
+        // It would read the literals with the current settings.
+        let stays = stays || statement.literal_style(&self.settings.style()).is_some();
         if stays || !settings.forwards_statements || !self.can_travel() {
             return None;
         }

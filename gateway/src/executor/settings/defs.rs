@@ -13,6 +13,7 @@ use quorate_planner::session::settings::RESTRICTED_KINDS;
 use quorate_planner::types::Zone;
 use quorate_planner::types::datetime::SECOND;
 use quorate_planner::types::interval_text::parse_interval;
+use quorate_planner::types::notice::MESSAGE_LEVELS;
 use quorate_planner::types::style::DateStyle;
 use quorate_planner::types::text::{self, cut_name};
 
@@ -132,9 +133,6 @@ const fn inert(name: &'static str, kind: Kind, default: &'static str) -> Setting
 const ISOLATION: Kind = Kind::OneOf(ISOLATION_LEVELS);
 const ISOLATION_LEVELS: &[&str] =
     &["serializable", "repeatable read", "read committed", "read uncommitted"];
-/// From all messages to errors alone.
-pub(crate) const MESSAGE_LEVELS: &[&str] =
-    &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
 /// The levels of PostgreSQL's server log, which Quorate does not have.
 const LOG_LEVELS: &[&str] = &[
     "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log",

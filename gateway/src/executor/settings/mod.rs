@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cache::CachedSettings;
 pub(crate) use cache::CtidOutput;
-use defs::{Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
+use defs::{Kind, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
 use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::catalog::roles::restricted::is_restricted;
 use quorate_planner::error::{SqlError, SqlState};
@@ -83,6 +83,7 @@ const AFFECT_MEANING: &[&str] = &[
     "IntervalStyle",
     "search_path",
     "TimeZone",
+    "xmloption",
 ];
 
 /// The most custom settings in a session.
@@ -459,6 +460,7 @@ impl SessionSettings {
             intervals,
             float_digits: of("extra_float_digits").parse().unwrap_or(1).min(1),
             escapes_bytea: of("bytea_output") == "escape",
+            reads_xml_documents: of("xmloption") == "document",
             words: Config::named(&of("default_text_search_config")).unwrap_or_default(),
             similarities: ["similarity", "word_similarity", "strict_word_similarity"].map(|name| {
                 let value: f64 = of(&format!("pg_trgm.{name}_threshold")).parse().unwrap_or(1.0);
@@ -481,10 +483,7 @@ impl SessionSettings {
 
     /// Whether `client_min_messages` lets a message of this severity through.
     pub fn wants_notice(&self, severity: &str) -> bool {
-        let rank = |level: &str| MESSAGE_LEVELS.iter().position(|l| l.eq_ignore_ascii_case(level));
-        severity == "INFO"
-            || rank(if severity == "DEBUG" { "debug1" } else { severity })
-                >= rank(&self.builtin("client_min_messages"))
+        quorate_planner::types::notice::is_shown(severity, &self.builtin("client_min_messages"))
     }
 
     /// Whether a rollback would change any setting.

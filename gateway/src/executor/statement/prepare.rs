@@ -107,6 +107,7 @@ impl Executor {
             self.txn.catch_up();
         }
         self.update_plan_settings(&statement);
+        statement.prepared_in = Some(self.planner_settings.style);
         let mut settled = written.map(|written| {
             Box::new(Settled {
                 written,

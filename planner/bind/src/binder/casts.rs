@@ -9,7 +9,7 @@ use quorate_functions::resolve::common::common_type;
 use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_OID, TYPE_OID};
 use quorate_types::array::element_of;
 use quorate_types::datetime::has_relative_word;
-use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::loose_input::respelled;
 use quorate_types::simple::object_ids;
@@ -173,7 +173,6 @@ impl Binder<'_> {
         let text = respelled.as_deref().unwrap_or(text);
         let catalog = self.context.catalog;
         let oid = |oid: u32| Datum::Int(oid.into());
-        let read = || from_text(text, ty).map_err(|error| error.about(Mention::Literal, text));
         let value = match ty {
             PgType::RegClass | PgType::RegType if text == "-" => oid(0),
             PgType::RegClass | PgType::RegType if is_digits(text) => from_text(text, PgType::Oid)?,
@@ -193,13 +192,13 @@ impl Binder<'_> {
             }
             CONFIG => self.config_literal(text)?,
             _ if let Some(now_us) = self.written_at_us.filter(|_| self.takes_notes()) => {
-                style::at(now_us, read)?
+                style::at(now_us, || self.read_literal(text, ty))?
             }
             _ if is_moment(text, ty) => {
                 self.has_moments = true;
                 return Ok(cast(Expr::text(text), ty, true));
             }
-            _ => read()?,
+            _ => self.read_literal(text, ty)?,
         };
         Ok(Expr::constant(value, ty))
     }

@@ -8,7 +8,6 @@ use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::geometry::Figure;
-use quorate_types::text::from_text;
 use quorate_types::{PgType, RowType, watchdog};
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
@@ -128,8 +127,7 @@ impl Binder<'_> {
             let arg = value.as_arg();
             let Some(text) = arg.text() else { return self.cast(value, ty) };
             // The fields only say how the text is read, so a definition stores a plain interval.
-            let read = from_text(text, ty).map_err(|error| error.about(Mention::Literal, text))?;
-            let constant = Expr::constant(read, PgType::Interval);
+            let constant = Expr::constant(self.read_literal(text, ty)?, PgType::Interval);
             self.note_literal(&value, Some(&constant));
             return Ok(constant);
         } else if last_field.is_some() || !digits.is_empty() {

@@ -236,7 +236,9 @@ impl Binder<'_> {
         let mut values: Vec<(Col, Expr)> = groupings.collect::<SqlResult<_>>()?;
         let numbered = set.map(|col| (&sets[..], col));
         values.extend(self.fill_direct_arguments(&mut calls, &keys, numbered));
+        let arguments = calls.iter_mut().flat_map(|(_, call)| self.sorted_arguments(call));
         Ok(rel
+            .compute(arguments.collect())
             .then(Op::Aggregate { keys, calls, sets: set.map(|col| (sets, col)) })
             .compute(values))
     }

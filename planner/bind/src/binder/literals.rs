@@ -1,11 +1,11 @@
 //! Constants and parameters.
 
 use quorate_syntax::fingerprint::PARAMS_MAX;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::Numeric;
 use quorate_types::text::from_text;
-use quorate_types::{NUMERIC_PRECISION_MAX, PgType, Simple};
+use quorate_types::{FormatSettings, NUMERIC_PRECISION_MAX, PgType, Simple, style};
 use sqlparser::ast::{self, UnaryOperator, Value};
 use sqlparser::tokenizer::Location;
 
@@ -125,6 +125,21 @@ impl Binder<'_> {
         let lifted = first_lifted..self.params.len();
         let lifted_strings = lifted.filter(|place| self.params[*place].is_none()).collect();
         Self { first_lifted, lifted_strings, ..self }
+    }
+
+    /// Reads the statement's own literals with these settings instead of the current ones.
+    #[must_use]
+    pub fn with_literal_style(self, literal_style: Option<FormatSettings>) -> Self {
+        Self { literal_style, ..self }
+    }
+
+    /// The value of a quoted literal.
+    pub(super) fn read_literal(&self, text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
+        let read = || from_text(text, ty).map_err(|error| error.about(Mention::Literal, text));
+        match self.literal_style.filter(|_| self.reader.depth == 0 && self.inlining.is_empty()) {
+            Some(prepared_in) => style::with(prepared_in, read),
+            None => read(),
+        }
     }
 
     /// A new parameter after those of the statement's text.

@@ -8,7 +8,7 @@ use quorate_types::{PgType, RowType};
 
 use super::Binder;
 use super::derivation::mismatch;
-use crate::tree::{AggregateCall, Expr, Kind, SortKey};
+use crate::tree::{AggregateCall, Col, Expr, Kind, SortKey};
 
 impl Binder<'_> {
     /// The order of a collation, unless it is that of bytes.
@@ -127,7 +127,9 @@ impl Binder<'_> {
         if call.is_distinct && shows_order {
             // The executors break the remaining ties by the arguments in their own types.
             let mut keys = Vec::new();
-            for value in call.args.iter().take_while(|value| !value.is_volatile()) {
+            // The key of a written row has its fields, which would be computed a second time.
+            let has_key = |value: &&Expr| value.kind != Kind::Row || !value.is_volatile();
+            for value in call.args.iter().take_while(has_key) {
                 if value.as_const().is_some() || call.order.iter().any(|key| key.expr == *value) {
                     continue;
                 }
@@ -141,5 +143,32 @@ impl Binder<'_> {
         call.order = self.ordered_keys(std::mem::take(&mut call.order))?;
         call.ty = self.ordered_extreme(call.name, &mut call.args, call.ty)?;
         Ok(())
+    }
+
+    /// Makes a column of each volatile argument from which a sort key is computed, so that the key
+    /// belongs to the same value. Returns the columns with their values.
+    pub(super) fn sorted_arguments(&mut self, call: &mut AggregateCall) -> Vec<(Col, Expr)> {
+        let mut values = Vec::new();
+        for arg in call.args.iter_mut().filter(|arg| arg.is_volatile()) {
+            let value = arg.clone();
+            let is_computed = |key: &SortKey| {
+                key.expr != value && key.expr.args.first().is_some_and(|first| *first == value)
+            };
+            if !call.order.iter().any(is_computed) {
+                continue;
+            }
+            let col = self.column_for("argument", &value);
+            *arg = self.column(col);
+            for key in &mut call.order {
+                key.expr.replace(&mut |part| (*part == value).then(|| arg.clone()));
+            }
+            let ty = value.ty;
+            let guarded = match call.filter.clone().filter(|filter| !filter.is_volatile()) {
+                Some(filter) => Expr::new(Kind::Case, ty, vec![filter, value, Expr::null(ty)]),
+                None => value,
+            };
+            values.push((col, guarded));
+        }
+        values
     }
 }

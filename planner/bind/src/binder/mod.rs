@@ -96,7 +96,7 @@ use quorate_syntax::locking::LockStrength;
 use quorate_types::collation::{Collated, Derived};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::composite::Lease;
-use quorate_types::{PgType, RowType};
+use quorate_types::{FormatSettings, PgType, RowType};
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
 pub use stored::Definition;
@@ -229,6 +229,8 @@ pub struct Binder<'a> {
     has_moments: bool,
     /// What `'now'` means in the text whose notes are taken, if that text is new.
     written_at_us: Option<i64>,
+    /// The settings under which the statement was prepared, if they have changed since.
+    literal_style: Option<FormatSettings>,
     /// The `WITH` queries that took their reader's place.
     inlined: usize,
     waits: bool,
@@ -295,6 +297,7 @@ impl<'a> Binder<'a> {
             current_of: None,
             has_moments: false,
             written_at_us: None,
+            literal_style: None,
             inlined: 0,
             waits: false,
             shows_statistics: false,

@@ -10,7 +10,7 @@ use uppsala::{Document, NodeId, NodeKind, Parser};
 use super::{Functions, Io, Kind, Order, Record, Simple};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::xpath::{self, Found};
-use crate::{text, watchdog};
+use crate::{style, text, watchdog};
 
 /// How deep elements may be nested. libxml2 has the same limit.
 const DEPTH_MAX: u32 = 256;
@@ -245,7 +245,7 @@ pub fn check(text: &str, is_document: bool) -> SqlResult<()> {
 }
 
 fn parse(text: &str) -> SqlResult<Vec<u8>> {
-    check(text, false).map(|()| text.into())
+    check(text, style::current().reads_xml_documents).map(|()| text.into())
 }
 
 fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
