@@ -11,7 +11,7 @@ use quorate_planner::catalog::roles::privileges::{self, Need, check_needs, check
 use quorate_planner::catalog::roles::restricted::is_restricted;
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
-use quorate_planner::ddl::grants::Issuer;
+use quorate_planner::ddl::grants::{AccessOp, Issuer};
 use quorate_planner::ddl::roles::{NewPassword, RoleOp};
 use quorate_planner::ddl::routines::Property;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
@@ -25,6 +25,7 @@ use quorate_planner::rows::Demands;
 use super::client::{Client, Hello};
 use super::settings::chosen::with_id;
 use super::settings::defs::{NO_ROLE, ROLE, SESSION_USER};
+use super::settings::effects::{check_level, stored_by};
 use super::settings::{SessionSettings, joined};
 use super::transaction::Transaction;
 use crate::Gateway;
@@ -520,6 +521,10 @@ impl Privileges {
             }
             other => other,
         };
+        unless_dumped(op.check_deferral())?;
+        unless_dumped(stored_by(&op).map_or(Ok(()), |(level, name, _)| check_level(name, level)))?;
+        // Dumps from other clusters name owners that do not exist here.
+        let skips_owner = self.is_open && !settings.cached().checks_bodies;
         match &mut op {
             DdlOp::Collation(collation) => unless_dumped(collation.check_options(catalog))?,
             DdlOp::Role(role) => self.issue_for_roles(settings, role)?,
@@ -543,7 +548,8 @@ impl Privileges {
             }
             DdlOp::Access(access) => {
                 let role = Some(self.role);
-                let skips_missing = self.is_open;
+                let is_owner = matches!(access, AccessOp::Owner { .. });
+                let skips_missing = if is_owner { skips_owner } else { self.is_open };
                 access.issued_by(Issuer { role, skips_missing, is_new_format });
             }
             _ => {}
@@ -552,8 +558,7 @@ impl Privileges {
             catalog.access().name_of(self.role),
             catalog.access().name_of(self.session_user),
         );
-        // Dumps from other clusters name roles that do not exist here.
-        if self.is_open
+        if skips_owner
             && let Some(owner) = op.owner()
             && owner.as_ref().is_some_and(|name| catalog.access().role_named(name).is_none())
         {

@@ -89,7 +89,6 @@ impl DdlOp {
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
             schemas::change::for_temporary(catalog, name, ObjectId(ids()).unmarked(), &mut change)?;
         }
-        change.notices.extend(self.deferral_warning().filter(|_| !change.writes.is_empty()));
         self.drop_dependents(catalog, &mut change)?;
         if !self.is_of_all() {
             listed::publications::follow(catalog, self.cascades() == Some(true), &mut change)?;

@@ -2,7 +2,7 @@
 
 use quorate_catalog::names::{Names, is_temporary};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 
 use crate::collations::CollationOp;
@@ -286,8 +286,11 @@ impl DdlOp {
         }
     }
 
-    /// The warning for a `DEFERRABLE` constraint that is checked at once.
-    pub(crate) fn deferral_warning(&self) -> Option<SqlError> {
+    /// Refuses `DEFERRABLE` on a constraint that would be checked at once.
+    ///
+    /// # Errors
+    /// `0A000`
+    pub fn check_deferral(&self) -> SqlResult<()> {
         let is_ignored = match self {
             Self::Table(TableOp::Create { primary_key: Some(key), .. }) => key.ignores_deferral,
             Self::Table(TableOp::Alter { alterations, .. }) => {
@@ -299,9 +302,11 @@ impl DdlOp {
             }
             _ => false,
         };
-        let message = "DEFERRABLE is ignored: a primary key, or a constraint that is added with \
-                       USING INDEX, is checked at once";
-        is_ignored.then(|| SqlError::new(SqlState::WARNING, message))
+        match is_ignored {
+            true => Err(SqlError::unsupported("DEFERRABLE on a primary key or with USING INDEX")
+                .with_hint("Leave it out, or declare the columns NOT NULL and UNIQUE DEFERRABLE.")),
+            false => Ok(()),
+        }
     }
 }
 

@@ -43,7 +43,6 @@ fn databases_have_tables_of_one_name() {
         owner: None,
         sessions_max: None,
         locale: None,
-        warnings: vec![],
     };
     whole = change(&whole, &None, &DdlOp::Database(op));
     assert_eq!(whole.databases().collect::<Vec<_>>(), ["shop"]);
@@ -75,7 +74,6 @@ fn a_change_is_applied_to_the_databases_and_shares_the_other_definitions() {
         owner: None,
         sessions_max: None,
         locale: None,
-        warnings: vec![],
     };
     let mut whole = change(&Arc::default(), &None, &DdlOp::Database(op));
     whole = change(&whole, &shop, &ddl("CREATE TABLE kept (id int PRIMARY KEY)"));

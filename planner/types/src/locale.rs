@@ -21,6 +21,13 @@ pub struct Locale {
     pub order: Collated,
 }
 
+impl Locale {
+    /// The order of texts, unless it is that of bytes and the locale only decides their case.
+    pub fn language_order(&self) -> Option<Collated> {
+        self.order.collation().locale.is_some().then_some(self.order)
+    }
+}
+
 /// The languages in which no sequence that begins with an ASCII character counts as one letter.
 pub(crate) const WITHOUT_CONTRACTIONS: [&str; 10] =
     ["und", "en", "de", "fr", "id", "it", "ms", "nl", "pt", "ru"];

@@ -161,13 +161,14 @@ async fn a_statement_has_its_percentiles_its_waits_and_its_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_setting_without_effect_warns_and_an_event_has_its_value() {
+async fn a_setting_without_effect_is_refused_and_an_event_has_its_value() {
     let _permit = permit::light().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     for (statement, warning) in [
-        ("SET quorate.leaders = 'region=eu'", "has no effect here"),
-        ("ALTER ROLE quorate SET quorate.leaders = 'region=eu'", "has no effect here"),
-        ("ALTER DATABASE quorate SET quorate.check_interval = '1h'", "has no effect here"),
+        ("SET quorate.leaders = 'region=eu'", "here is not supported"),
+        ("SELECT set_config('quorate.expire_rows', 'off', false)", "here is not supported"),
+        ("ALTER ROLE quorate SET quorate.leaders = 'region=eu'", "here is not supported"),
+        ("ALTER DATABASE quorate SET quorate.check_interval = '1h'", "here is not supported"),
         ("ALTER SYSTEM SET quorate.leaders = 'region=eu'", "no node has the locality"),
         ("ALTER SYSTEM SET quorate.check_interval = '1h'", ""),
         ("RESET quorate.leaders", ""),

@@ -62,6 +62,7 @@ mod moving_rights;
 mod moving_safely;
 mod nesting;
 mod numbers;
+mod obeyed_options;
 mod orchestrated;
 mod overload;
 mod package;

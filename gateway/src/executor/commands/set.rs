@@ -8,7 +8,7 @@ use quorate_planner::parse::{SetValue, TxnModes};
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::settings::defs::NO_ROLE;
-use crate::executor::settings::effects::{Level, stored_by, without_effect};
+use crate::executor::settings::effects::{Level, check_level, stored_by};
 use crate::executor::settings::in_use::Change;
 use crate::executor::settings::joined;
 use crate::executor::transaction::tokens::TOKEN_SETTING;
@@ -44,22 +44,21 @@ impl Executor {
         if local {
             self.warn_outside_a_block("SET LOCAL");
         }
+        if value.is_some() {
+            check_level(name, Level::Session)?;
+        }
         self.set_value(name, value.as_deref(), local)?;
         if let Some(name) = self.settings.inert_name(name) {
             let text = format!("\"{name}\" is kept and has no effect");
             self.notices.note(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
         }
-        let warning = value.and_then(|_| without_effect(name, Level::Session));
-        warning.iter().for_each(|warning| self.notices.note(warning));
         Ok(tag("SET"))
     }
 
     /// Warns of a stored setting that has no effect.
     pub(super) async fn warn_of_setting(&mut self, op: &DdlOp) {
-        let Some((level, name, value)) = stored_by(op) else { return };
-        if let Some(warning) = without_effect(name, level) {
-            self.notices.note(&warning);
-        } else if name == LEADERS_SETTING && !self.gateway.cluster.may_have_node_in(value).await {
+        let Some((_, name, value)) = stored_by(op) else { return };
+        if name == LEADERS_SETTING && !self.gateway.cluster.may_have_node_in(value).await {
             let text =
                 format!("no node has the locality \"{value}\", so the leaders stay anywhere");
             self.notices.warn(SqlState::WARNING, text);

@@ -59,6 +59,8 @@ pub struct CachedSettings {
     pub idle: Option<Duration>,
     /// The duration from which a statement is logged as slow.
     pub log_after: Option<Duration>,
+    /// `log_statement`
+    pub(crate) logged: Logged,
     /// The client's name for itself.
     pub application_name: std::sync::Arc<str>,
     /// The role chosen by `SET ROLE`.
@@ -69,6 +71,30 @@ pub struct CachedSettings {
     pub role_id: Option<ObjectId>,
     /// The same for `session_user`.
     pub session_user_id: Option<ObjectId>,
+}
+
+/// The values of `log_statement`. Each includes the statements of those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Logged {
+    /// `none`
+    Nothing,
+    /// `ddl`
+    Definitions,
+    /// `mod`
+    Changes,
+    /// `all`
+    All,
+}
+
+impl Logged {
+    fn named(value: &str) -> Self {
+        match value {
+            "ddl" => Self::Definitions,
+            "mod" => Self::Changes,
+            "all" => Self::All,
+            _ => Self::Nothing,
+        }
+    }
 }
 
 /// The form of a `ctid` in a result of text format.
@@ -124,6 +150,7 @@ impl CachedSettings {
             statement_timeout: limit("statement_timeout"),
             idle_in_block: limit("idle_in_transaction_session_timeout"),
             idle: limit("idle_session_timeout"),
+            logged: Logged::named(&settings.builtin("log_statement")),
             log_after: settings
                 .own_value("log_min_duration_statement")
                 .and_then(|value| span(value)),

@@ -270,7 +270,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("log_parser_stats", Kind::Bool, "off"),
     inert("log_planner_stats", Kind::Bool, "off"),
     inert("log_replication_commands", Kind::Bool, "off"),
-    inert("log_statement", Kind::OneOf(&["none", "ddl", "mod", "all"]), "none"),
+    setting("log_statement", Kind::OneOf(&["none", "ddl", "mod", "all"]), "none"),
     inert("log_statement_sample_rate", Kind::Real(0.0, 1.0), "1"),
     inert("log_statement_stats", Kind::Bool, "off"),
     inert("log_temp_files", Kind::Memory(1), "-1"),

@@ -6,7 +6,7 @@ use quorate_planner::catalog::roles::hba::ONLY_DATABASE;
 use quorate_planner::catalog::tables::places::LEADERS_SETTING;
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::roles::RoleOp;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::SqlError;
 
 use super::defs::{CRON_ZONE, EXPIRE_ROWS};
 
@@ -35,8 +35,11 @@ pub(crate) fn stored_by(op: &DdlOp) -> Option<(Level, &str, &str)> {
     Some((level, setting.as_deref()?, value.as_deref()?))
 }
 
-/// A warning if a setting has no effect at a level.
-pub(crate) fn without_effect(name: &str, level: Level) -> Option<SqlError> {
+/// Refuses a setting at a level where it would have no effect.
+///
+/// # Errors
+/// `0A000`
+pub(crate) fn check_level(name: &str, level: Level) -> Result<(), SqlError> {
     let name = name.to_ascii_lowercase();
     let (levels, statements): (&[Level], _) = match &*name {
         "quorate.check_interval"
@@ -49,8 +52,11 @@ pub(crate) fn without_effect(name: &str, level: Level) -> Option<SqlError> {
             (&[Level::Database, Level::System], "ALTER DATABASE or ALTER SYSTEM")
         }
         ONLY_DATABASE => (&[Level::Role], "ALTER ROLE, without IN DATABASE"),
-        _ => return None,
+        _ => return Ok(()),
     };
-    let warning = SqlError::new(SqlState::WARNING, format!("\"{name}\" has no effect here"));
-    (!levels.contains(&level)).then(|| warning.with_hint(format!("Set it with {statements}.")))
+    match levels.contains(&level) {
+        true => Ok(()),
+        false => Err(SqlError::unsupported(format_args!("setting \"{name}\" here"))
+            .with_hint(format!("Set it with {statements}."))),
+    }
 }

@@ -11,6 +11,7 @@ use quorate_planner::session::settings::{
 };
 
 use super::defs::{NO_ROLE, SESSION_USER};
+use super::effects::{Level, check_level};
 use super::{SessionSettings, is_per_transaction};
 use crate::executor::privileges::Privileges;
 
@@ -103,6 +104,9 @@ impl SettingsAccess for InUse {
         if is_per_transaction(name) {
             return Err(SqlError::unsupported(format_args!("set_config of \"{name}\""))
                 .with_hint("Use SET TRANSACTION or SET."));
+        }
+        if to.is_some() {
+            check_level(name, Level::Session)?;
         }
         let mut state = self.0.lock();
         let mut privileges = state.privileges.clone();

@@ -14,7 +14,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use cache::CachedSettings;
-pub(crate) use cache::CtidOutput;
+pub(crate) use cache::{CtidOutput, Logged};
 use defs::{Kind, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
 use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::catalog::roles::restricted::is_restricted;

@@ -19,6 +19,7 @@ use quorate_planner::watchdog::Interrupt;
 use super::prepared::PreparedStatement;
 use super::run::same_shape;
 use crate::executor::Executor;
+use crate::executor::settings::Logged;
 
 /// A query by key that has run, and is not yet recorded.
 pub(crate) struct KeyQuery {
@@ -53,7 +54,8 @@ impl Executor {
         let settings = self.settings.cached();
         let is_unusual = settings.rehearses_forwarding
             || settings.rehearses_restarts
-            || settings.restricts_views;
+            || settings.restricts_views
+            || settings.logged == Logged::All;
         if is_unusual || !self.txn.is_idle() || self.guest.is_some() || !self.releases.is_empty() {
             return None;
         }

@@ -5,6 +5,7 @@ mod attempts;
 pub(super) mod by_key;
 pub(super) mod certainty;
 pub(super) mod listed;
+mod logging;
 mod past;
 pub(super) mod planning;
 mod prepare;

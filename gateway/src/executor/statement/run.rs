@@ -56,6 +56,7 @@ impl Executor {
             self.txn.forget_reads();
             self.sequences.end_statement();
         }
+        self.log_statement(prepared);
         self.update_plan_settings(statement);
         // A command may run the statements of routines.
         self.read_past_catalog().await;

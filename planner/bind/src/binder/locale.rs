@@ -10,6 +10,14 @@ use super::Binder;
 use super::derivation::mismatch;
 use crate::tree::{AggregateCall, Col, Expr, Kind, SortKey};
 
+/// A value without the conversions that make it an argument or a sort key.
+fn unconverted(mut value: &Expr) -> &Expr {
+    while matches!(value.kind, Kind::Cast { is_explicit: false }) || value.calls(JSONB_KEY) {
+        value = &value.args[0];
+    }
+    value
+}
+
 impl Binder<'_> {
     /// The order of a collation, unless it is that of bytes.
     fn order_of(&self, collation: CollationId) -> Option<Collated> {
@@ -145,22 +153,19 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Makes a column of each volatile argument from which a sort key is computed, so that the key
-    /// belongs to the same value. Returns the columns with their values.
+    /// Makes a column of each volatile value that is an argument and a sort key in different
+    /// types, so that it is computed once. Returns the columns with their values.
     pub(super) fn sorted_arguments(&mut self, call: &mut AggregateCall) -> Vec<(Col, Expr)> {
         let mut values = Vec::new();
         for arg in call.args.iter_mut().filter(|arg| arg.is_volatile()) {
-            let value = arg.clone();
-            let is_computed = |key: &SortKey| {
-                key.expr != value && key.expr.args.first().is_some_and(|first| *first == value)
-            };
-            if !call.order.iter().any(is_computed) {
+            let value = unconverted(arg).clone();
+            let shares = |key: &SortKey| key.expr != *arg && *unconverted(&key.expr) == value;
+            if !call.order.iter().any(shares) {
                 continue;
             }
             let col = self.column_for("argument", &value);
-            *arg = self.column(col);
-            for key in &mut call.order {
-                key.expr.replace(&mut |part| (*part == value).then(|| arg.clone()));
+            for reader in call.order.iter_mut().map(|key| &mut key.expr).chain([arg]) {
+                reader.replace(&mut |part| (*part == value).then(|| self.column(col)));
             }
             let ty = value.ty;
             let guarded = match call.filter.clone().filter(|filter| !filter.is_volatile()) {

@@ -135,7 +135,7 @@ impl CatalogSnapshot {
         Arc::new(self.schemas().filter_map(|def| Some((def.id, def.locale.clone()?))).collect())
     }
 
-    /// The locale of a database; `None` if it orders texts by their bytes.
+    /// The locale of a database; `None` stands for `C.UTF-8`.
     pub fn locale_of(&self, database: ObjectId) -> Option<&Locale> {
         self.locales.get(&database).or_else(|| self.schemas.get(&database)?.locale.as_ref())
     }
@@ -147,7 +147,7 @@ impl CatalogSnapshot {
 
     /// The collation of this catalog's database; `None` if it orders texts by their bytes.
     pub fn default_order(&self) -> Option<Collated> {
-        self.locale().map(|locale| locale.order)
+        self.locale().and_then(Locale::language_order)
     }
 
     /// A catalog without objects, of the same database.

@@ -71,7 +71,7 @@ pub struct NewKey {
     pub deferred: Option<bool>,
     /// `INCLUDE`
     pub include: Vec<String>,
-    /// A primary key is written with `DEFERRABLE`, which has no effect.
+    /// A primary key is written with `DEFERRABLE`, which only a dump may do.
     pub ignores_deferral: bool,
 }
 

@@ -15,7 +15,7 @@ pub struct UseIndex {
     pub index: String,
     /// `PRIMARY KEY`, else `UNIQUE`.
     pub primary: bool,
-    /// The constraint is written with `DEFERRABLE`, which has no effect.
+    /// The constraint is written with `DEFERRABLE`, which only a dump may do.
     pub ignores_deferral: bool,
 }
 

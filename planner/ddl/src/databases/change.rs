@@ -10,6 +10,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, SchemaName};
 
 use super::DatabaseOp;
+use super::locale::agree;
 use crate::{listed, schemas};
 
 pub(super) fn exists(name: &str) -> SqlError {
@@ -25,17 +26,16 @@ impl DatabaseOp {
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
-            Self::Create { name, template, locale, warnings, .. } => {
+            Self::Create { name, template, locale, .. } => {
                 if whole.databases().any(|known| known == name) {
                     return Err(exists(name));
                 }
-                let warning = |text: &String| SqlError::new(SqlState::WARNING, text.as_str());
-                change.notices.extend(warnings.iter().map(warning));
                 let of_template = |name: &String| whole.locale_of(whole.database_id(Some(name)));
                 let kept = template.as_ref().map_or(locale.as_ref(), of_template).cloned();
-                if locale.is_some() && kept != *locale {
-                    let text = "the locale is ignored: the database has that of its template";
-                    change.notices.push(SqlError::new(SqlState::WARNING, text));
+                if locale.is_some() && !agree(kept.as_ref(), locale.as_ref()) {
+                    let message = "new locale is incompatible with that of the template database";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                        .with_hint("Leave the locale out, or use template0 as template."));
                 }
                 let public = SchemaDef::new(id, SchemaName::in_database(Some(name), PUBLIC));
                 change.writes.push(codec::put_schema(&SchemaDef { locale: kept, ..public })?);

@@ -22,8 +22,6 @@ pub enum DatabaseOp {
         locale: Option<Locale>,
         /// `CONNECTION LIMIT`, which the session sets once the database exists.
         sessions_max: Option<u32>,
-        /// The warnings about options that are not obeyed.
-        warnings: Vec<String>,
     },
     /// `ALTER DATABASE … RENAME TO`
     Rename {

@@ -2,9 +2,10 @@
 
 use quorate_catalog::names::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::locale::Locale;
 use sqlparser::tokenizer::Token;
 
-use super::DatabaseOp;
+use super::{DatabaseOp, locale};
 use crate::roles::RoleOp;
 use crate::statement::DdlOp;
 
@@ -88,13 +89,11 @@ fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
         let found = others.iter().find(|(option, value)| option == name && value != "default");
         found.map(|(_, value)| value.as_str())
     };
-    let mut warnings = warnings(given)?;
-    let locale = super::locale::of(given).unwrap_or_else(|unknown| {
-        warnings.push(format!("the locale \"{unknown}\" is unknown, and is ignored"));
-        None
-    });
+    check_flags(given)?;
+    let is_needed = |locale: &Locale| template.is_some() || !locale::agree(Some(locale), None);
+    let locale = locale::of(given)?.filter(is_needed);
     let sessions_max = given("connection limit").map_or(Ok(None), limit)?;
-    Ok(DatabaseOp::Create { name, template, owner, locale, sessions_max, warnings })
+    Ok(DatabaseOp::Create { name, template, owner, locale, sessions_max })
 }
 
 /// The value of `CONNECTION LIMIT`; `None`: any number.
@@ -109,13 +108,20 @@ fn limit(written: &str) -> SqlResult<Option<u32>> {
     }
 }
 
-/// The warnings about options that are not obeyed. Those that would keep everybody out are refused.
-fn warnings<'a>(given: impl Fn(&str) -> Option<&'a str>) -> SqlResult<Vec<String>> {
-    if matches!(given("allow_connections"), Some("false" | "off" | "0")) {
+/// Refuses to close a database, or to protect it as a template.
+fn check_flags<'a>(given: impl Fn(&str) -> Option<&'a str>) -> SqlResult<()> {
+    let flag = |option: &str| match given(option) {
+        None => Ok(None),
+        Some("true" | "on" | "1") => Ok(Some(true)),
+        Some("false" | "off" | "0") => Ok(Some(false)),
+        Some(_) => Err(SqlError::syntax(format!("{option} requires a Boolean value"))),
+    };
+    if flag("allow_connections")? == Some(false) {
         return Err(SqlError::unsupported("ALLOW_CONNECTIONS false"));
     }
-    let is_template = matches!(given("is_template"), Some("true" | "on" | "1"));
-    Ok(Vec::from_iter(
-        is_template.then(|| "IS_TEMPLATE is ignored: the database is an ordinary one".into()),
-    ))
+    if flag("is_template")? == Some(true) {
+        return Err(SqlError::unsupported("IS_TEMPLATE true")
+            .with_hint("Leave it out: its owner can copy any database."));
+    }
+    Ok(())
 }

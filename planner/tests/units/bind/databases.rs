@@ -16,7 +16,6 @@ fn options_of_other_systems_are_read() {
         owner: owner.map(str::to_owned),
         sessions_max: None,
         locale: None,
-        warnings: Vec::new(),
     };
     assert_eq!(op("CREATE DATABASE shop"), create(None, None));
     let text = "create database shop with owner = me encoding 'UTF8' lc_collate='C' \
@@ -32,19 +31,16 @@ fn options_of_other_systems_are_read() {
 }
 
 #[test]
-fn options_that_are_not_obeyed_give_warnings() {
-    for (options, count) in [
-        ("LOCALE_PROVIDER libc LOCALE 'C.UTF-8' IS_TEMPLATE false ALLOW_CONNECTIONS true", 0),
-        ("LOCALE 'en_US.UTF-8' LC_COLLATE 'POSIX'", 0),
-        ("LOCALE 'en_US.UTF-8'", 0),
-        ("LOCALE_PROVIDER icu ICU_LOCALE 'de'", 0),
-        ("LOCALE 'English_United States.1252'", 1),
-        ("CONNECTION LIMIT 5 IS_TEMPLATE true", 1),
+fn options_that_would_not_be_obeyed_are_refused() {
+    for (options, is_accepted) in [
+        ("LOCALE_PROVIDER libc LOCALE 'C.UTF-8' IS_TEMPLATE false ALLOW_CONNECTIONS true", true),
+        ("LOCALE 'en_US.UTF-8' LC_COLLATE 'POSIX'", true),
+        ("LOCALE 'en_US.UTF-8'", true),
+        ("LOCALE_PROVIDER icu ICU_LOCALE 'de'", true),
+        ("LOCALE 'English_United States.1252'", false),
+        ("CONNECTION LIMIT 5 IS_TEMPLATE true", false),
     ] {
-        let kind = parse(&format!("CREATE DATABASE shop {options}")).expect(options).remove(0).kind;
-        let StatementKind::Ddl(DdlOp::Database(DatabaseOp::Create { warnings, .. })) = kind else {
-            panic!("{options}")
-        };
-        assert_eq!(warnings.len(), count, "{options}");
+        let parsed = parse(&format!("CREATE DATABASE shop {options}"));
+        assert_eq!(parsed.is_ok(), is_accepted, "{options}");
     }
 }
