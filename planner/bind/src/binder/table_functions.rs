@@ -45,6 +45,18 @@ fn check_defined(fields: &[(String, PgType)], defined: &[(String, PgType)]) -> S
     error(SqlState::DATATYPE_MISMATCH, message)
 }
 
+/// Refuses a volatile call that PostgreSQL makes once, beside one that each outer row makes again.
+fn check_repeated(calls: &[SetCall]) -> SqlResult<()> {
+    let is_lateral = |call: &SetCall| call.args.iter().any(|arg| !arg.columns().is_empty());
+    let is_made_once =
+        |call: &SetCall| !is_lateral(call) && call.args.iter().any(Expr::is_volatile);
+    if calls.iter().any(is_lateral) && calls.iter().any(is_made_once) {
+        return Err(SqlError::unsupported("a volatile call beside a lateral one in ROWS FROM")
+            .with_hint("Put the volatile call into an item of FROM of its own."));
+    }
+    Ok(())
+}
+
 impl Binder<'_> {
     pub(super) fn table_function(
         &mut self,
@@ -63,6 +75,7 @@ impl Binder<'_> {
         let (calls, mut outputs): (Vec<SetCall>, Vec<Vec<Output>>) =
             self.table_calls(written, args, &defined)?.into_iter().unzip();
         self.refuse_sets_since(0, "functions in FROM")?;
+        check_repeated(&calls)?;
         let own_name = outputs
             .first()
             .and_then(|outputs| outputs.first())

@@ -7,7 +7,7 @@ use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{columns_of, quoted};
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::triggers::{
-    Enabled, MODDATETIME, SUPPRESS_REDUNDANT, TSVECTOR_UPDATE, TriggerDef, TriggerEvent,
+    Enabled, MODDATETIME, SUPPRESS_REDUNDANT, TSVECTOR_UPDATE, Timing, TriggerDef, TriggerEvent,
     TriggerFunction,
 };
 use quorate_syntax::print::literal;
@@ -29,7 +29,8 @@ struct Changes {
 }
 
 impl Changes {
-    fn of(modify: &Modify) -> Self {
+    /// `is_open` says that a `BEFORE` trigger may change any column.
+    fn of(modify: &Modify, is_open: bool) -> Self {
         let mut events = Vec::new();
         let mut updated = Vec::new();
         let columns = &modify.table.columns;
@@ -55,7 +56,7 @@ impl Changes {
                 .generated
                 .iter()
                 .flat_map(|sql| columns_of(sql))
-                .any(|read| updated.contains(&read));
+                .any(|read| is_open || updated.contains(&read));
             updated.extend(follows.then(|| column.name.clone()));
         }
         Self { events, updated }
@@ -122,7 +123,12 @@ impl Binder<'_> {
         {
             return Ok(modify);
         }
-        let mut changes = Changes::of(&modify);
+        let mut row_triggers =
+            modify.leaves.iter().flat_map(|leaf| catalog.row_triggers(&leaf.def));
+        let is_open = row_triggers.any(|(_, def)| {
+            def.timing == Timing::Before && def.events.contains(&TriggerEvent::Update)
+        });
+        let mut changes = Changes::of(&modify, is_open);
         modify.triggers = self.statement_triggers(&modify.table, &changes)?;
         if modify.table.is_view() {
             self.check_domains_of_view(&mut modify)?;
