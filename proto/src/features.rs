@@ -132,6 +132,7 @@ features! {
     Corrections = 44, "corrected names, defaults, stems and orders";
     Letters = 45, "corrected small letters and stems in text search";
     DatabaseTokens = 46, "commit tokens of one database";
+    ByteLocales = 46, "locales of databases that order texts by their bytes";
 }
 
 /// The format of the first release.

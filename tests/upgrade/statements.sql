@@ -340,3 +340,6 @@ CREATE TABLE drawn (place point)
 
 -- format 43: SmallExtensions
 CREATE EXTENSION cube
+
+-- format 46: ByteLocales
+CREATE DATABASE ascii_only LOCALE 'C' TEMPLATE template0

@@ -84,6 +84,8 @@ impl Needs<'_> {
     pub(super) fn schema(&mut self, schema: &SchemaDef) {
         let SchemaDef { id: _, name, comment: _, locale } = schema;
         self.add_if(locale.is_some(), Feature::Locales);
+        let is_bytewise = locale.as_ref().is_some_and(|locale| locale.language_order().is_none());
+        self.add_if(is_bytewise, Feature::ByteLocales);
         self.add_if(name.local == crate::routines::built_in::LARGE_OBJECTS, Feature::LargeObjects);
         self.add(if name.database.is_some() { Feature::Databases } else { Feature::Schemas });
     }
