@@ -171,7 +171,8 @@ impl RemoteNode {
     /// of a call that is not meant for it.
     fn leave(&self, lane: Lane, link: &Link, reply: &pb::Reply) -> CallError {
         self.slot(lane).take_if(|attempt| {
-            matches!(attempt.peek(), Some(Ok(current)) if Arc::ptr_eq(&current.waiters, &link.waiters))
+            let Some(Ok(current)) = attempt.peek() else { return false };
+            Arc::ptr_eq(&current.waiters, &link.waiters)
         });
         let node = self.addr.clone();
         match reply.error {

@@ -9,7 +9,7 @@
 //! * Once written, a token's row records the outcome permanently (until it is deleted after
 //!   [`COMMIT_TOKEN_TTL`]): committed, or closed to any commit.
 //! * "aborted" is reported only after that row is committed.
-//! * A shared row counts for every database. Below format 46, it is written with the database's row.
+//! * A shared row counts for every database. Below format 46, a token writes both rows.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //! * *No two holders of a row conflict*, whether they hold it as a row or in a span with hashes.
-//! * *A span without hashes grants nothing.* It blocks other owners from all its keys until it ends.
+//! * *A span without hashes grants nothing.* It blocks other owners from all its keys.
 //! * *No request overtakes*: a request is granted ahead of the queue only if its owner already
 //!   holds the row. Otherwise owners that take turns sharing a row would starve an exclusive
 //!   request.

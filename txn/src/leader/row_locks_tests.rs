@@ -391,7 +391,8 @@ proptest! {
                 0..=8 => {
                     let owner = (TxnId(id), &who(id), sequence);
                     let woken = &mut Vec::new();
-                    if locks.rows.ask(&key, owner, mode, what < 3, locks.now, woken) == Asked::Held {
+                    let asked = locks.rows.ask(&key, owner, mode, what < 3, locks.now, woken);
+                    if asked == Asked::Held {
                         let lock = granted.entry((row, TxnId(id))).or_insert((mode, sequence));
                         lock.0 = lock.0.max(mode);
                         if what % 2 == 0 {

@@ -55,7 +55,7 @@ impl SpanLock {
         self.first <= key && key <= &self.last[..]
     }
 
-    /// Whether the owner has lost none of the span's locks since a request with at most this number.
+    /// Whether the owner has lost none of the span's locks since the request of this number.
     /// The rows that a handover has made a span of may have been taken before and after a loss.
     pub fn is_unbroken_since(&self, sequence: u64) -> bool {
         self.is_escalated && self.first_sequence <= sequence

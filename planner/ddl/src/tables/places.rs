@@ -86,7 +86,7 @@ pub(super) fn check_copy(
         return Ok(());
     }
     Err(SqlError::unsupported("rewriting a table with binding constraints").with_hint(format!(
-        "Set {BINDING} = false for table \"{name}\" first, if its rows may be elsewhere for a while."
+        "Set {BINDING} = false for table \"{name}\" first, if its rows may leave for a while."
     )))
 }
 
