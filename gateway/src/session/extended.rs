@@ -75,6 +75,9 @@ impl Session {
         limit: usize,
         out: &mut O,
     ) -> Result<(), Failure> {
+        if self.portals.has_failed(name) && self.portals.portal(name).is_none() {
+            self.executor.txn.refuse_failed()?;
+        }
         // The portal is out of the map while it runs and goes back unless it fails.
         let mut portal = self.portals.take_portal(name)?;
         let (idle, fresh) = (self.executor.txn.is_idle(), portal.is_fresh());

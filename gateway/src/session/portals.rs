@@ -31,6 +31,8 @@ pub struct Portals {
     portals: HashMap<String, Portal, RandomState>,
     /// The unnamed portal, which nearly every statement uses.
     unnamed: Option<Portal>,
+    /// The name of the portal that was taken out to run, and has not come back.
+    taken: Option<String>,
     /// The formats of the last result.
     formats: Arc<[Format]>,
 }
@@ -175,18 +177,21 @@ impl Portals {
     /// A simple query ends the unnamed statement and portal.
     pub fn drop_unnamed(&mut self) {
         self.statements.remove("");
+        self.taken.take_if(|name| name.is_empty());
         self.unnamed = None;
     }
 
     /// Portals live until the end of their transaction.
     pub fn drop_portals(&mut self) {
         self.portals.clear();
+        self.taken = None;
         self.unnamed = None;
     }
 
     /// Closes the portals bound after a savepoint, which may have read rolled-back data.
     pub fn drop_portals_since(&mut self, savepoint: u64) {
         self.portals.retain(|_, portal| portal.savepoints < savepoint);
+        self.taken = None;
         self.unnamed.take_if(|portal| portal.savepoints >= savepoint);
     }
 
@@ -198,6 +203,7 @@ impl Portals {
     /// Closes a portal.
     pub fn close_portal(&mut self, name: &str) {
         self.remove_portal(name);
+        self.taken.take_if(|taken| taken == name);
     }
 
     fn remove_portal(&mut self, name: &str) -> Option<Portal> {
@@ -261,11 +267,19 @@ impl Portals {
 
     /// Takes a portal out to run it.
     pub fn take_portal(&mut self, name: &str) -> Result<Portal, SqlError> {
-        self.remove_portal(name).ok_or_else(|| no_portal(name))
+        let portal = self.remove_portal(name).ok_or_else(|| no_portal(name))?;
+        self.taken = Some(name.to_owned());
+        Ok(portal)
+    }
+
+    /// Whether a portal is missing because its last run has failed.
+    pub fn has_failed(&self, name: &str) -> bool {
+        self.taken.as_deref() == Some(name)
     }
 
     /// Puts a portal back.
     pub fn put_portal(&mut self, name: &str, portal: Portal) {
+        self.taken.take_if(|taken| taken == name);
         match name {
             "" => self.unnamed = Some(portal),
             name => _ = self.portals.insert(name.to_owned(), portal),
