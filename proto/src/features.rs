@@ -133,6 +133,7 @@ features! {
     Letters = 45, "corrected small letters and stems in text search";
     DatabaseTokens = 46, "commit tokens of one database";
     ByteLocales = 46, "locales of databases that order texts by their bytes";
+    QuietSlots = 46, "the time in which a replication slot had nothing to send";
 }
 
 /// The format of the first release.

@@ -229,7 +229,10 @@ impl SessionSlots {
             Some(claim) => claim,
             None => Arc::new(self.slots.claim(name, &consumer).await?),
         };
-        claim.begin_stream(quiet);
+        // An older node would drop the quiet stretch, after its versions have been collected.
+        if self.slots.cluster.has(Feature::QuietSlots).await? {
+            claim.begin_stream(quiet);
+        }
         Ok(Opened { claim, stream })
     }
 
