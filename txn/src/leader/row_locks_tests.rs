@@ -382,7 +382,7 @@ proptest! {
         steps in prop::collection::vec((0..12u8, 1..5u128, 0..8u16, 0..4usize), 1..150)
     ) {
         let mut locks = Locks::new();
-        // The mode and the first request of each lock that its owner was told of.
+        // The mode and the first request of each lock that `ask` has granted.
         let mut granted = BTreeMap::<(u16, TxnId), (Mode, u64)>::new();
         for (sequence, (what, id, row, mode)) in (1..).zip(steps) {
             let key = row_key(7, row);
