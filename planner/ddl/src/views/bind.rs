@@ -24,7 +24,7 @@ use sqlparser::ast::{self, SelectItem, SetExpr, Statement};
 
 use super::options::ViewOptions;
 use super::row_functions::RowFunctions;
-use super::{NewQuery, NewRelation, RelationKind, ViewOp};
+use super::{NewQuery, NewRelation, RelationKind, SchemaChoice, ViewOp};
 use crate::bind::Build;
 use crate::steps::Step;
 
@@ -32,7 +32,7 @@ impl ViewOp {
     pub(crate) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
         let Self::Create(new) = self else { return Ok(()) };
         settle(new, build)?;
-        check_temporary_reads(new, build)?;
+        follow_temporary_reads(new, build)?;
         check_options(build.catalog, &new.options, (&new.query.sql, &new.query.reads))?;
         if new.replace {
             refuse_circle(build.catalog, &new.name, &new.query.reads)?;
@@ -41,25 +41,31 @@ impl ViewOp {
     }
 }
 
-/// Refuses a relation that is meant to outlive a temporary one which it reads.
-fn check_temporary_reads(new: &NewRelation, build: &Build<'_>) -> SqlResult<()> {
+/// Makes a view temporary if it reads a temporary relation. Refuses one that is meant to last.
+fn follow_temporary_reads(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> {
     let catalog = build.catalog;
     let reads_temporary = new.query.reads.iter().any(|(id, _)| {
         let table = catalog.table_by_id(*id).map(|table| &table.name);
         let name = table.or_else(|| Some(&catalog.view_by_id(*id)?.name));
         name.is_some_and(|name| is_temporary(name.schema()))
     });
-    let schema = new.name.schema();
-    let current = build.path.iter().find(|schema| !is_temporary(schema));
     match new.kind {
         _ if !reads_temporary => Ok(()),
         RelationKind::Materialized => {
             let message = "materialized views must not use temporary tables or views";
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
         }
-        RelationKind::View if !is_temporary(schema) && current.is_none_or(|of| of != schema) => {
-            let message = "cannot create temporary relation in non-temporary schema";
-            Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+        RelationKind::View if !is_temporary(new.name.schema()) => {
+            let of_session = build.path.iter().find(|schema| is_temporary(schema));
+            let Some(schema) = of_session.filter(|_| new.schema_choice == SchemaChoice::Path)
+            else {
+                let message = "cannot create temporary relation in non-temporary schema";
+                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+                    .with_hint("The view reads a temporary relation. Leave its schema out."));
+            };
+            new.name = new.name.with_schema(schema);
+            new.schema_choice = SchemaChoice::TemporaryReads;
+            Ok(())
         }
         _ => Ok(()),
     }

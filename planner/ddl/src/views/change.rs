@@ -16,7 +16,7 @@ use quorate_types::collation::{Bytewise, CollationId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
-use super::{NewQuery, NewRelation, RelationKind, ViewOp};
+use super::{NewQuery, NewRelation, RelationKind, SchemaChoice, ViewOp};
 use crate::messages::{exists, missing, short_name, shortened};
 use crate::subjects::{Subject, Subjects};
 use crate::tables;
@@ -96,6 +96,10 @@ impl NewRelation {
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         let name = shortened(&self.name);
+        if self.schema_choice == SchemaChoice::TemporaryReads {
+            let message = format!("view \"{}\" will be a temporary view", name.local());
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
         match (self.kind, catalog.view(&name)) {
             (RelationKind::View, Some(view)) if self.replace => return self.replace(view, change),
             _ if catalog.is_taken(&name) => return exists(&name, self.if_not_exists, change),

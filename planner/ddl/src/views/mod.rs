@@ -52,11 +52,30 @@ pub enum RelationKind {
     Materialized,
 }
 
+/// What decides the schema of a new relation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SchemaChoice {
+    /// The statement names it, or says `TEMPORARY`.
+    Written,
+    /// The search path.
+    Path,
+    /// The query of a view, which reads a temporary relation.
+    TemporaryReads,
+}
+
+impl SchemaChoice {
+    fn of(written: &QualifiedName) -> Self {
+        if written.is_unqualified() { Self::Path } else { Self::Written }
+    }
+}
+
 /// A statement that makes something of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct NewRelation {
     /// The relation's name.
     pub name: QualifiedName,
+    /// Where the schema of that name comes from.
+    pub schema_choice: SchemaChoice,
     /// What is made.
     pub kind: RelationKind,
     /// Whether the statement is `SELECT … INTO`.

@@ -11,7 +11,7 @@ use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::options::ViewOptions;
-use super::{NewQuery, NewRelation, RelationKind, ViewOp};
+use super::{NewQuery, NewRelation, RelationKind, SchemaChoice, ViewOp};
 use crate::statement::DdlOp;
 use crate::tables;
 use crate::tables::options::{OnCommit, TableOptions};
@@ -101,6 +101,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     }
     Ok(Some(DdlOp::View(ViewOp::Create(NewRelation {
         is_select: false,
+        schema_choice: SchemaChoice::of(&name),
         name,
         kind,
         replace,
@@ -218,6 +219,7 @@ pub fn select_into(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Ddl
     let name = r.new_relation(temporary)?;
     let sql = format!("{} {}", text_of(text, &tokens[..at]), text_of(text, r.rest()));
     Ok(Some(DdlOp::View(ViewOp::Create(NewRelation {
+        schema_choice: SchemaChoice::of(&name),
         name,
         kind: RelationKind::Table,
         is_select: true,
