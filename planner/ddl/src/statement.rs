@@ -1,6 +1,7 @@
 //! A statement that changes the catalog.
 
-use quorate_catalog::names::{Names, is_temporary};
+use quorate_catalog::names::search_path::SearchPath;
+use quorate_catalog::names::{Names, TEMPORARY, is_temporary};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
@@ -166,6 +167,22 @@ impl DdlOp {
             _ => return None,
         };
         is_temporary(name.schema()).then_some((name, on_commit))
+    }
+
+    /// Makes the object that the statement creates temporary, if the path decides that.
+    pub fn default_to_temporary(&mut self, path: &SearchPath) {
+        let name = match self {
+            Self::View(ViewOp::Create(new)) => &mut new.name,
+            Self::Table(TableOp::Create { name, .. })
+            | Self::Sequence(SequenceOp::Create { name, .. })
+            | Self::Type(TypeOp::Create { name, .. })
+            | Self::Collation(CollationOp::Create { name, .. }) => name,
+            Self::Routine(RoutineOp::Create(new)) => &mut new.name,
+            _ => return,
+        };
+        if name.is_unqualified() && path.creates_temporary() {
+            *name = name.with_schema(TEMPORARY);
+        }
     }
 
     /// The command tag: `CREATE TABLE`, ….

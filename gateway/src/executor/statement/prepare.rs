@@ -103,8 +103,9 @@ impl Executor {
         }
         self.txn.check_database()?;
         let written = statement.kind.has_names().then(|| statement.clone());
-        if matches!(statement.kind, StatementKind::Ddl(_)) {
+        if let StatementKind::Ddl(op) = &mut statement.kind {
             self.txn.catch_up();
+            op.default_to_temporary(self.settings.path());
         }
         self.update_plan_settings(&statement);
         statement.prepared_in = Some(self.planner_settings.style);

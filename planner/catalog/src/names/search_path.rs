@@ -74,6 +74,11 @@ impl SearchPath {
         Some(Self(names(text)?.into()))
     }
 
+    /// Whether it begins with `pg_temp`, so that new objects without a schema are temporary.
+    pub fn creates_temporary(&self) -> bool {
+        self.0.first().is_some_and(|name| name == super::TEMPORARY)
+    }
+
     /// Like [`Self::in_catalog`], with a session's temporary schema: in the place of `pg_temp`, or
     /// else first.
     pub fn with_temporary(
