@@ -57,6 +57,11 @@ pub(crate) fn check_attached(
                 format!("child table \"{child}\" has different collation for column \"{name}\"");
             return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message));
         }
+        if column.nullable && !expected.nullable {
+            let message = format!("column \"{name}\" in child table must be marked NOT NULL");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint("Run ALTER COLUMN … SET NOT NULL on it first."));
+        }
         if expected.generated.is_some() && column.generated.is_none() {
             let message = format!("column \"{name}\" in child table must be a generated column");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
@@ -64,7 +69,11 @@ pub(crate) fn check_attached(
     }
     for expected in &parent.checks {
         let name = &expected.name;
-        let Some(check) = table.checks.iter().find(|check| check.name == *name) else { continue };
+        let Some(check) = table.checks.iter().find(|check| check.name == *name) else {
+            let message = format!("child table is missing constraint \"{name}\"");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint("Add the parent's check to it first, under the same name."));
+        };
         if !build.means_alike(table, &check.sql, &expected.sql) {
             let message = format!(
                 "child table \"{child}\" has different definition for check constraint \"{name}\""
