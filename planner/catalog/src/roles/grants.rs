@@ -12,7 +12,7 @@ use crate::ids::ObjectId;
 use crate::store::snapshot::CatalogSnapshot;
 
 /// The grants on a new object, if `PUBLIC` has these rights on it.
-pub(super) fn first_grants(owner: ObjectId, sort: Sort, of_everybody: Rights) -> Vec<Grant> {
+pub fn first_grants(owner: ObjectId, sort: Sort, of_everybody: Rights) -> Vec<Grant> {
     let grant = |to, rights| Grant { to, by: owner, rights, options: Rights::default() };
     let everybody = of_everybody.any().then(|| grant(None, of_everybody));
     everybody.into_iter().chain([grant(Some(owner), sort.all())]).collect()

@@ -8,6 +8,7 @@ use quorate_catalog::roles::{
     Access, AccessDef, BuiltInGrants, FIRST, Grant, On, RIGHTS, Rights, Sort, denied,
 };
 use quorate_catalog::routines::built_in::LARGE_OBJECTS;
+use quorate_catalog::schemas::lookup::NO_PUBLIC;
 use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -15,7 +16,7 @@ use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::defaults::Alteration;
 use super::owned::drop_owned;
-use super::{AccessOp, Issuer, Objects, built_in, defaults};
+use super::{AccessOp, Issuer, Objects, built_in, defaults, public};
 use crate::listed::change::check_new_owner;
 
 impl AccessOp {
@@ -440,6 +441,7 @@ pub fn settle(
         }
     }
     change.writes.extend(more);
+    public::settle(catalog, maker, change)?;
     defaults::forget_dropped_schemas(catalog, change)
 }
 
@@ -456,6 +458,7 @@ fn new_access(
         Definition::Collation(def) => (def.id, Some(&def.name)),
         // A temporary schema serves all roles of its session, so none of them owns it.
         Definition::Schema(def) if is_temporary(&def.name.local) => return Ok(None),
+        Definition::Schema(def) if def.name.local == NO_PUBLIC => return Ok(None),
         Definition::Schema(def) => (def.id, None),
         Definition::Routine(def) => (def.id, Some(&def.name)),
         Definition::Listed(def) => (def.id, Some(&def.name)),

@@ -4,6 +4,7 @@ mod built_in;
 pub mod change;
 pub(crate) mod defaults;
 mod owned;
+mod public;
 mod rights;
 pub mod syntax;
 
