@@ -78,7 +78,7 @@ impl DdlOp {
             }
             Self::Database(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Role(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
-            Self::Access(op) => op.apply(catalog, &mut change),
+            Self::Access(op) => op.apply(catalog, ids, &mut change),
             Self::Comment { on, text } => {
                 comments::change::comment(catalog, subjects, on, text.as_deref(), &mut change)
             }

@@ -23,6 +23,7 @@ impl AccessOp {
     pub(crate) fn apply(
         &self,
         catalog: &CatalogSnapshot,
+        ids: &mut dyn FnMut() -> u64,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         let access = catalog.access();
@@ -69,7 +70,7 @@ impl AccessOp {
                 all.into_iter().try_for_each(|on| give(access, on, owner, change))
             }
             Self::DropOwned { roles, cascade, issuer } => {
-                drop_owned(catalog, roles, *cascade, issuer.role.unwrap_or(FIRST), change)
+                drop_owned(catalog, roles, *cascade, issuer.role.unwrap_or(FIRST), ids, change)
             }
             Self::Reassign { from, to } => {
                 let to = access.expect_role(to)?.id;

@@ -9,12 +9,13 @@ use quorate_catalog::roles::defaults::change_entry;
 use quorate_catalog::roles::grants::take_grant;
 use quorate_catalog::roles::predefined::ROLES;
 use quorate_catalog::roles::{AccessDef, FIRST, Grant, On, Rights};
+use quorate_catalog::schemas::lookup::NO_PUBLIC;
 use quorate_catalog::store::change::{after, changed};
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, Link, ObjectId, TableDef};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::names::QualifiedName;
+use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::change::{give, is_in_reach};
 use crate::apply::unused_ids;
@@ -42,6 +43,7 @@ pub(super) fn drop_owned(
     names: &[String],
     cascade: bool,
     issuer: ObjectId,
+    ids: &mut dyn FnMut() -> u64,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let roles = names.iter().map(|name| Ok(catalog.access().expect_role(name)?.id));
@@ -56,6 +58,7 @@ pub(super) fn drop_owned(
     }
     let mut removal = Removal { roles, issuer, left: catalog.clone(), change };
     removal.drop_objects(cascade)?;
+    removal.drop_public(ids)?;
     removal.report_dependents(catalog, cascade)?;
     removal.leave_policies()?;
     removal.revoke()
@@ -132,6 +135,22 @@ impl Removal<'_> {
         self.run(&DdlOp::Schema(SchemaOp::Drop { names, if_exists, cascade }))
     }
 
+    /// Drops the schema `public` if one of the roles owns it, and not just its database.
+    fn drop_public(&mut self, ids: &mut dyn FnMut() -> u64) -> SqlResult<()> {
+        let access = self.left.access();
+        let public = self.public();
+        if access.follows_database(public) || !self.roles.contains(&access.owner(public)) {
+            return Ok(());
+        }
+        let names = vec![PUBLIC.to_owned()];
+        let op = DdlOp::Schema(SchemaOp::Drop { names, if_exists: true, cascade: true });
+        self.add(op.direct_change(&self.left, ids, Timestamp::ZERO)?)
+    }
+
+    fn public(&self) -> On {
+        On::Public(self.left.database_id(self.left.home().as_deref()))
+    }
+
     /// Drops the owned ones of some objects that have nothing but their row, with their dependents.
     fn drop_by_id(&mut self, ids: Vec<ObjectId>, delete: fn(ObjectId) -> WriteOp) -> SqlResult<()> {
         let owned = ids.into_iter().filter(|id| self.owns(*id));
@@ -150,7 +169,8 @@ impl Removal<'_> {
             let mut parents = table.into_iter().flat_map(|table| before.ancestors(table));
             // A publication loses its tables silently.
             let is_shortened = self.left.listed_by_id(id).is_some();
-            self.owns(id) || is_shortened || parents.any(|parent| self.owns(parent.id))
+            let is_marker = self.left.schema(NO_PUBLIC).is_some_and(|marker| marker.id == id);
+            self.owns(id) || is_shortened || is_marker || parents.any(|parent| self.owns(parent.id))
         };
         let written = self.change.writes.iter().filter_map(|write| codec::object_in(&write.key));
         let dependents = BTreeSet::from_iter(written.filter(|id| !goes_anyway(*id)));
@@ -195,9 +215,9 @@ impl Removal<'_> {
     /// Revokes the privileges on what is left of this database, and on all databases.
     fn revoke(&mut self) -> SqlResult<()> {
         let database = self.left.database();
-        let public = On::Public(self.left.database_id(self.left.home().as_deref()));
+        let public = self.public();
         let owner = self.left.access().owner(database);
-        // The schema `public` exists without being created, so it is never dropped.
+        // A schema `public` that an earlier release has dropped still has its owner.
         if self.roles.contains(&self.left.access().owner(public)) && !self.roles.contains(&owner) {
             let mut step = CatalogChange::default();
             give(self.left.access(), public, owner, &mut step)?;
