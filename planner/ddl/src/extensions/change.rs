@@ -74,27 +74,46 @@ fn definition(
     })
 }
 
+/// Refuses a version whose objects the built-in one may lack. A third number only counts repairs.
+fn check_version(extension: &Extension, wanted: Option<&str>) -> SqlResult<()> {
+    let Some(wanted) = wanted else { return Ok(()) };
+    let numbers = |version: &str| -> Option<(u32, u32)> {
+        let mut parts = version.split('.').map(|part| part.parse().ok());
+        parts.next()?.zip(parts.next()?)
+    };
+    let both = numbers(wanted).zip(numbers(extension.version));
+    if both.is_some_and(|(wanted, known)| wanted.0 == known.0 && wanted.1 <= known.1) {
+        return Ok(());
+    }
+    let Extension { name, version, .. } = extension;
+    let message = format!("extension \"{name}\" has no version \"{wanted}\"");
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        .with_hint(format!("Version \"{version}\" is built in. Name that one, or none.")))
+}
+
 fn create(
     catalog: &CatalogSnapshot,
     new: &NewExtension,
     id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let NewExtension { name, if_not_exists, schema, owner } = new;
-    if Extension::named(name).is_none() {
+    let NewExtension { name, if_not_exists, schema, version, owner } = new;
+    let Some(extension) = Extension::named(name) else {
         let mut all = Vec::from_iter(AVAILABLE.iter().map(|extension| extension.name));
         all.sort_unstable();
         let message = format!("extension \"{name}\" is not available");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint(format!("These are built in: {}.", all.join(", "))));
-    }
+    };
+    let exists = name == PLPGSQL || catalog.extension(name).is_some();
+    check_version(extension, version.as_deref().filter(|_| !exists))?;
     let access = catalog.access();
     let may_create = owner.is_none_or(|role| {
         access.is_superuser(role)
             || access.rights(role, catalog.database(), Sort::Database).has(Rights::CREATE)
     });
     let message = format!("extension \"{name}\" already exists");
-    match (name == PLPGSQL || catalog.extension(name).is_some(), if_not_exists) {
+    match (exists, if_not_exists) {
         (true, false) => return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)),
         (true, true) => {
             change.notices.push(SqlError::new(SqlState::DUPLICATE_OBJECT, message + ", skipping"));
@@ -185,8 +204,10 @@ impl ExtensionOp {
                 check_room(catalog, name, schema)?;
                 put(catalog, &definition(catalog, name, home(catalog, schema)?, id)?, change)
             }
-            Self::Update(name) => {
-                let version = Extension::named(name).ok_or_else(|| missing(name))?.version;
+            Self::Update(name, wanted) => {
+                let extension = Extension::named(name).ok_or_else(|| missing(name))?;
+                check_version(extension, wanted.as_deref())?;
+                let version = extension.version;
                 let message =
                     format!("version \"{version}\" of extension \"{name}\" is already installed");
                 change.notices.push(notice(message));

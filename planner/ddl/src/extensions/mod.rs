@@ -25,8 +25,8 @@ pub enum ExtensionOp {
     },
     /// `ALTER EXTENSION … SET SCHEMA`
     SetSchema(String, String),
-    /// `ALTER EXTENSION … UPDATE`
-    Update(String),
+    /// `ALTER EXTENSION … UPDATE`, with the version after `TO`
+    Update(String, Option<String>),
     /// `COMMENT ON EXTENSION`
     Comment(String, Option<String>),
 }
@@ -40,6 +40,8 @@ pub struct NewExtension {
     pub if_not_exists: bool,
     /// `SCHEMA`, or else the first schema of the search path, once the statement is bound.
     pub schema: Option<String>,
+    /// `VERSION`
+    pub version: Option<String>,
     /// The role that runs the statement, once it is bound.
     pub owner: Option<ObjectId>,
 }
@@ -50,7 +52,7 @@ impl ExtensionOp {
         match self {
             Self::Create(_) => "CREATE EXTENSION",
             Self::Drop { .. } => "DROP EXTENSION",
-            Self::SetSchema(..) | Self::Update(_) => "ALTER EXTENSION",
+            Self::SetSchema(..) | Self::Update(..) => "ALTER EXTENSION",
             Self::Comment(..) => "COMMENT",
         }
     }

@@ -55,7 +55,7 @@ impl Needs<'_> {
                     self.owns_extension(name);
                 }
             }
-            ExtensionOp::Update(_) => {}
+            ExtensionOp::Update(..) => {}
         }
     }
 }

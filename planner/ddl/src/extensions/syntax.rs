@@ -7,11 +7,11 @@ use sqlparser::tokenizer::Token;
 use super::{ExtensionOp, NewExtension};
 use crate::statement::DdlOp;
 
-/// Skips a version. Each extension is built in with one.
-fn version(r: &mut Reader<'_>) -> SqlResult<()> {
+fn version(r: &mut Reader<'_>) -> SqlResult<String> {
     let error = r.error();
     match r.advance().map(|token| &token.token) {
-        Some(Token::Word(_) | Token::SingleQuotedString(_)) => Ok(()),
+        Some(Token::Word(word)) => Ok(word.value.clone()),
+        Some(Token::SingleQuotedString(text)) => Ok(text.clone()),
         _ => Err(error),
     }
 }
@@ -20,17 +20,19 @@ fn create(r: &mut Reader<'_>) -> SqlResult<ExtensionOp> {
     let if_not_exists = r.take_all(&["if", "not", "exists"]);
     let name = r.name()?;
     let mut schema = None;
+    let mut wanted = None;
     r.take("with");
     loop {
         if r.take("schema") {
             schema = Some(r.name()?);
         } else if r.take("version") {
-            version(r)?;
+            wanted = Some(version(r)?);
         } else if !r.take("cascade") {
             return Ok(ExtensionOp::Create(NewExtension {
                 name,
                 if_not_exists,
                 schema,
+                version: wanted,
                 owner: None,
             }));
         }
@@ -58,10 +60,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<ExtensionOp> {
     if !r.take("update") {
         return Err(r.error());
     }
-    if r.take("to") {
-        version(r)?;
-    }
-    Ok(ExtensionOp::Update(name))
+    Ok(ExtensionOp::Update(name, r.take("to").then(|| version(r)).transpose()?))
 }
 
 /// The statement after its first word; `None` if it is about something else.
