@@ -29,7 +29,10 @@ impl Executor {
         self.restrictions().outside_a_block(bound.op.tag())?;
         self.refuse_own(op)?;
         match op {
-            DatabaseOp::Create { .. } => Ok(()),
+            DatabaseOp::Create { sessions_max: None, .. } => Ok(()),
+            DatabaseOp::Create { .. } => {
+                self.gateway.cluster.require(Feature::DatabaseLimits).await
+            }
             DatabaseOp::Rename { name, to } => {
                 bound.check(&self.txn.catalog())?;
                 self.refuse_scheduled(name).await?;
@@ -48,12 +51,6 @@ impl Executor {
         let DatabaseOp::Create { name, sessions_max: sessions_max @ Some(_), .. } = op else {
             return Ok(());
         };
-        if !self.gateway.cluster.has(Feature::DatabaseLimits).await? {
-            let format = Feature::DatabaseLimits.format();
-            let message = format!("CONNECTION LIMIT is ignored, because it needs format {format}");
-            self.notices.note(&SqlError::new(SqlState::WARNING, message));
-            return Ok(());
-        }
         let limit = RoleOp::LimitDatabase { database: name.clone(), sessions_max: *sessions_max };
         let limit = DdlOp::Role(limit);
         let bound = self.privileges().issued(&self.settings, &limit, Origin::Written, false)?;

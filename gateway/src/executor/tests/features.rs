@@ -84,10 +84,7 @@ async fn the_statements_of_release_0_1_0_work_at_its_format() {
     for sql in [
         "CREATE SCHEMA tenant",
         "CREATE EXTENSION pgcrypto WITH SCHEMA tenant",
-        "CREATE DATABASE shop LOCALE 'en_US.UTF-8' TEMPLATE template0",
-        "CREATE DOMAIN pause AS interval minute",
-        "CREATE TABLE lease (span interval day to second(3), spans interval day[], at text)",
-        "ALTER TABLE lease ADD COLUMN grace interval hour DEFAULT '1 hour'",
+        "CREATE TABLE lease (at text)",
         "CREATE VIEW busy AS SELECT * FROM pg_stat_activity",
         "CREATE VIEW rights AS SELECT relname, relacl, relfrozenxid FROM pg_class",
         "SELECT * FROM busy, rights WHERE relacl[1] LIKE '%=r/%'",
@@ -100,9 +97,16 @@ async fn the_statements_of_release_0_1_0_work_at_its_format() {
     }
     let catalog = gateway.catalog().refresh().await.unwrap();
     let lease = catalog.tables().find(|table| table.name.local() == "lease").unwrap();
-    let types = Vec::from_iter(lease.columns[..2].iter().map(|column| column.ty.to_string()));
-    assert_eq!(types, ["interval(3)", "interval[]"]);
     assert!(lease.computed.iter().all(|part| part.computed_in == 23));
+    // That release accepted these, and ignored a part.
+    for sql in [
+        "CREATE DATABASE shop LOCALE 'en_US.UTF-8' TEMPLATE template0",
+        "CREATE DATABASE shop CONNECTION LIMIT 1",
+        "CREATE DOMAIN pause AS interval minute",
+        "ALTER TABLE lease ADD COLUMN spans interval day[]",
+    ] {
+        assert_eq!(run(&mut client, sql).await.expect_err(sql).sqlstate.code(), "55000", "{sql}");
+    }
 }
 
 /// Older nodes compute other keys for such an index, so neither side would see a duplicate.
