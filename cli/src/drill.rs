@@ -196,6 +196,8 @@ async fn restore_and_compare(
     if let Some(timestamp) = &args.as_of {
         restore.push_str(&format!(" AS OF SYSTEM TIME {}", quoted(timestamp, '\'')));
     }
+    // A backup of some tables lacks those that they refer to.
+    restore.push_str(" WITH accept_differences");
     let summary = ask(&client, &restore).await?;
     let timestamp = summary.first().and_then(|row| row.get("timestamp")).unwrap_or_default();
     say!("restored the backup of {timestamp}");

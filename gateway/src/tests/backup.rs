@@ -94,6 +94,13 @@ impl Cluster {
         }
     }
 
+    /// The warnings of a restore that fails unless it accepts differences.
+    async fn differences(&self, restore: &str) -> Vec<String> {
+        let refused = self.refused(restore).await;
+        assert_eq!(refused.sqlstate, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{refused}");
+        self.warnings(&format!("{restore} WITH accept_differences")).await
+    }
+
     /// How many keys there are with a table's prefix.
     async fn keys_of(&self, id: u64) -> usize {
         let txn = Txn::begin(self.gateway.kv().clone(), true);

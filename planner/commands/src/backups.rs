@@ -7,6 +7,15 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
+/// What a `RESTORE` does if it cannot bring something back as it was.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Differences {
+    /// The statement fails.
+    Refused,
+    /// `WITH accept_differences`: the client gets a warning.
+    Accepted,
+}
+
 /// What a `RESTORE` takes from a backup. The second of two names is the one after `AS`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Restored {
@@ -32,7 +41,7 @@ pub enum BackupCommand {
         /// `WITH revision_history`: also the versions before the backup's timestamp.
         history: bool,
     },
-    /// `RESTORE [TABLE … | DATABASE …] FROM 'url' [AS OF SYSTEM TIME '…']`
+    /// `RESTORE [TABLE … | DATABASE …] FROM 'url' [AS OF SYSTEM TIME '…'] [WITH …]`
     Restore {
         /// What is restored.
         what: Restored,
@@ -40,6 +49,8 @@ pub enum BackupCommand {
         url: String,
         /// The timestamp to restore; `None`: the newest backup.
         as_of: Option<AsOf>,
+        /// Whether the result may differ from the backup.
+        differences: Differences,
     },
     /// `SHOW BACKUPS FROM 'url'`
     Show {
@@ -92,7 +103,13 @@ pub(crate) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
         return Err(r.error());
     }
     let url = url(r)?;
-    Ok(BackupCommand::Restore { what, url, as_of: r.as_of()? })
+    let as_of = r.as_of()?;
+    let differences = match r.take("with") {
+        true if !r.take("accept_differences") => return Err(r.error()),
+        true => Differences::Accepted,
+        false => Differences::Refused,
+    };
+    Ok(BackupCommand::Restore { what, url, as_of, differences })
 }
 
 /// Parses what follows `SHOW BACKUPS FROM`.

@@ -26,7 +26,7 @@ pub mod subscriptions;
 mod txn_status;
 
 pub use absent::LockTable;
-pub use backups::{BackupCommand, Restored};
+pub use backups::{BackupCommand, Differences, Restored};
 pub use channels::ChannelCommand;
 pub use cluster::{Checked, ClusterCommand, JobAction};
 pub use command::TxnModes;

@@ -191,7 +191,7 @@ async fn retention_in_each_cloud_keeps_foreign_files_and_shows_its_failures() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_table_refers_to_the_tables_that_exist_or_warns() {
+async fn a_restored_table_refers_to_the_tables_that_exist_or_fails() {
     let _permit = permit::light().await;
     let folder = tempfile::tempdir().expect("a folder for backups");
     let url = format!("'file://{}'", folder.path().display());
@@ -219,19 +219,31 @@ async fn a_restored_table_refers_to_the_tables_that_exist_or_warns() {
     orphan().await;
     let beside = warnings(&[&format!("RESTORE TABLE orders AS old FROM {url}")]);
     assert!(beside.contains("\"orders_buyer_fkey\" of table \"old\" is not restored"), "{beside}");
-    let unmatched = warnings(&[r#"UPDATE "Buyers" SET id = 2"#, "DROP TABLE orders", &restore]);
+    // The second attempt would find the tables of the first, had that left any.
+    let differences = async |before: &str, restore: &str| {
+        client.batch_execute(before).await.expect(before);
+        assert_eq!(sqlstate(&client.batch_execute(restore).await.expect_err(restore)), "55000");
+        warnings(&[&format!("{restore} WITH accept_differences")])
+    };
+    let unmatched = differences(r#"UPDATE "Buyers" SET id = 2; DROP TABLE orders"#, &restore).await;
     assert!(unmatched.contains("NOT VALID"), "{unmatched}");
     orphan().await;
-    let alone = warnings(&[r#"DROP TABLE orders, "Buyers""#, &restore]);
-    assert!(alone.contains("is not restored: relation"), "{alone}");
+    let alone = differences(r#"DROP TABLE orders, "Buyers""#, &restore).await;
+    assert!(alone.contains("refers to does not exist"), "{alone}");
 
     let schema = "CREATE TABLE base (n int); CREATE TABLE child () INHERITS (base);
         CREATE TABLE whole (n int) PARTITION BY LIST (n); INSERT INTO child VALUES (1);
         CREATE TABLE part PARTITION OF whole DEFAULT";
     let restore = format!("RESTORE TABLE child, part FROM {url}");
-    let lost =
-        warnings(&[schema, &format!("BACKUP INTO {url}"), "DROP TABLE child, part", &restore]);
+    warnings(&[schema, &format!("BACKUP INTO {url}")]);
+    let lost = differences("DROP TABLE child, part", &restore).await;
     assert!(lost.contains("the parent of table \"part\"") && !lost.contains("child"), "{lost}");
     let inherited = client.query("SELECT n FROM base", &[]).await.expect("it is read");
     assert_eq!(inherited.len(), 1);
+    client
+        .batch_execute("DROP TABLE child; ALTER TABLE base ADD m int")
+        .await
+        .expect("it is added");
+    let unfit = client.batch_execute(&format!("RESTORE TABLE child FROM {url}")).await;
+    assert_eq!(sqlstate(&unfit.expect_err("it lacks a column")), "55000");
 }

@@ -14,7 +14,7 @@ use quorate_planner::catalog::references::renumbering::Renumbering;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, sharding};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
-use quorate_planner::parse::Restored;
+use quorate_planner::parse::{Differences, Restored};
 use quorate_planner::plan::Planner;
 use quorate_planner::stored_rows::renumbered::Renumbered;
 use quorate_proto::{Feature, Timestamp};
@@ -26,6 +26,7 @@ use quorate_services::subscriptions::{Saved, Subscriptions};
 
 use super::chain::Chain;
 use super::choice::{Request, check_origin};
+use super::differences::admit;
 use super::earlier::rewind;
 use super::files::{self, FileInfo, damaged, states};
 use super::left_links::{LeftLink, left_links};
@@ -171,10 +172,11 @@ impl Restores {
     ///
     /// # Errors
     /// `58P01` if there is no backup, `42P01` for a table that the backup lacks, `42P07` for a name
-    /// that is taken, `XX001` if a file is damaged. After an error nothing restored is visible.
+    /// that is taken, `55000` for a difference that is refused, `XX001` if a file is damaged. After
+    /// an error nothing restored is visible.
     pub async fn restore(
         self: &Arc<Self>,
-        wanted: &Restored,
+        wanted: (&Restored, Differences),
         url: &str,
         upto: Option<Timestamp>,
     ) -> Result<((Summary, Vec<SqlError>), Vec<LeftLink>), SqlError> {
@@ -187,7 +189,7 @@ impl Restores {
     pub async fn restore_from(
         self: &Arc<Self>,
         store: Arc<dyn Store>,
-        wanted: &Restored,
+        (wanted, differences): (&Restored, Differences),
         url: &str,
         upto: Option<Timestamp>,
         left: &mut Vec<LeftLink>,
@@ -210,6 +212,7 @@ impl Restores {
         let restored = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));
         check_sound(&restored)?;
         *left = left_links(&restored, &saved, &target, is_origin);
+        admit(differences, left.iter().filter_map(LeftLink::loss))?;
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
         let summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
         warnings.extend(check_origin(&*store, &chain)?);
@@ -227,9 +230,10 @@ impl Restores {
         let ids = tables.iter().zip(&definitions).map(|(old, new)| (old.definition.id, new.id));
         renumbering.objects.extend(ids);
         let next = ObjectId(first).unmarked().0 + count.max(1);
+        let mut found = Vec::new();
         if matches!(wanted, Restored::Tables(_)) {
             let copy = (&*catalog, next, &renumbering);
-            warnings.extend(drop_obstructed_casts(&mut others, (&tables, &definitions), copy));
+            found.extend(drop_obstructed_casts(&mut others, (&tables, &definitions), copy));
         }
         let (mut others, mut renumbering) =
             others.copied_into(&catalog, next, renumbering, &mut definitions)?;
@@ -237,8 +241,9 @@ impl Restores {
         unbind_queries(&tables, &mut definitions, matches!(wanted, Restored::Tables(_)));
         add_namesakes(&mut renumbering, (&saved, &definitions), (&*target, is_origin));
         let oids = Arc::new(renumbering.oids(tables.iter().map(|table| &table.definition)));
-        warnings.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
-        warnings.extend(others.keep_folding(&catalog, &definitions, folding.as_deref())?);
+        found.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
+        found.extend(others.keep_folding(&catalog, &definitions, folding.as_deref())?);
+        warnings.extend(admit(differences, found)?);
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         warnings.extend(pause(&mut definitions, &mut others, &target));
         let marker = RestoreMarker::new(first, count);
@@ -257,11 +262,27 @@ impl Restores {
             written: AtomicU64::new(0),
         });
         let rows = import.write_tables(&chain, &tables, &definitions).await?;
+        if differences == Differences::Refused {
+            admit(differences, self.violated_links(&import.catalog, left).await?)?;
+        }
         // Tokens are restored first, so that a client that repeats a transaction by its token finds
         // either no table or the token.
         for file in tokens {
             import.write_tokens(&file, &token_homes).await?;
         }
+        warnings.extend(self.publish((marker, restoring), definitions, others).await?);
+        warnings.extend(self.restore_rest((&tables, first), schedules, subscriptions).await);
+        Ok((Summary { rows, bytes: chain.bytes(), ..summary }, warnings))
+    }
+
+    /// Makes the restored objects visible, and brings them up to date. Returns the warnings.
+    async fn publish(
+        self: &Arc<Self>,
+        (marker, restoring): (RestoreMarker, impl Send + 'static),
+        definitions: Vec<TableDef>,
+        others: Definitions,
+    ) -> Result<Vec<SqlError>, SqlError> {
+        let mut warnings = Vec::new();
         let restores = self.clone();
         // This step finishes without the client too: other gateways must learn of the commit.
         let revealed = runtime::spawn(async move {
@@ -271,8 +292,7 @@ impl Restores {
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
         // A backup of an earlier release has its definitions as they were written.
         warnings.extend(self.schema.upgrade_restored().await.unwrap_or_else(|error| vec![error]));
-        warnings.extend(self.restore_rest((&tables, first), schedules, subscriptions).await);
-        Ok((Summary { rows, bytes: chain.bytes(), ..summary }, warnings))
+        Ok(warnings)
     }
 
     /// The tables are restored even if their statistics or a schedule fail. Returns the failures.

@@ -43,6 +43,7 @@
 
 mod chain;
 mod choice;
+mod differences;
 mod earlier;
 mod export;
 mod history;

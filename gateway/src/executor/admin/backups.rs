@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use quorate_maintenance::backup::{LeftLink, Summary, Wanted};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
-use quorate_planner::parse::{AsOf, BackupCommand, Restored};
+use quorate_planner::parse::{AsOf, BackupCommand, Differences, Restored};
 use quorate_planner::types::{PgType, style};
 use quorate_proto::Timestamp;
 
@@ -68,11 +68,15 @@ fn add_link(gateway: Arc<Gateway>, link: LeftLink) -> BoxFuture<'static, Option<
                 error => format!("is not restored: {}", error.message),
             },
         };
-        let description = &link.description;
-        let table = link.table.local();
-        let message = format!("{description} of table \"{table}\" {outcome}");
-        Some(SqlError::new(SqlState::WARNING, message))
+        Some(link.warning(&outcome))
     })
+}
+
+/// The error for a link that has failed after its table became visible.
+fn unlinked(warning: &SqlError, statement: &str) -> SqlError {
+    let message = format!("the tables are restored, but {}", warning.message);
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint(format!("Drop them again, or remove the cause and complete this: {statement}"))
 }
 
 impl Admin<'_> {
@@ -103,7 +107,7 @@ impl Admin<'_> {
                 }));
                 ("BACKUP", (vec![summary], warnings))
             }
-            BackupCommand::Restore { what, url, as_of } => {
+            BackupCommand::Restore { what, url, as_of, differences } => {
                 self.restrictions.outside_a_block("RESTORE")?;
                 self.restrictions.check_may_write("RESTORE")?;
                 let upto = as_of.as_ref().map(|as_of| self.timestamp_of(as_of)).transpose()?;
@@ -114,13 +118,23 @@ impl Admin<'_> {
                     }
                 }
                 let before = self.txn.catalog();
-                let restore = self.gateway.restores.restore(&what, url, upto);
+                let restore = self.gateway.restores.restore((&what, *differences), url, upto);
                 let ((summary, mut warnings), left) =
                     self.gateway.jobs.run(format!("RESTORE FROM '{url}'"), restore).await?;
+                let mut failure = None;
                 for link in left {
-                    warnings.extend(add_link(self.gateway.clone(), link).await);
+                    let statement = link.statement.clone().ok();
+                    let Some(warning) = add_link(self.gateway.clone(), link).await else {
+                        continue;
+                    };
+                    failure = failure.or(statement.map(|sql| unlinked(&warning, &sql)));
+                    warnings.push(warning);
                 }
                 self.warn_of_constraints(&before).await;
+                if let Some(failure) = failure.filter(|_| *differences == Differences::Refused) {
+                    warnings.iter().for_each(|warning| self.notices.note(warning));
+                    return Err(failure);
+                }
                 ("RESTORE", (vec![summary], warnings))
             }
             BackupCommand::Show { url } => ("SHOW", self.gateway.backups.list(url).await?),

@@ -223,7 +223,10 @@ async fn a_first_or_new_key_begins_a_new_chain() {
             .restores
             .restore_from(
                 with_key(digit, only),
-                &quorate_planner::parse::Restored::All,
+                (
+                    &quorate_planner::parse::Restored::All,
+                    quorate_planner::parse::Differences::Refused,
+                ),
                 "",
                 None,
                 &mut Vec::new(),

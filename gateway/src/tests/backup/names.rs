@@ -26,7 +26,7 @@ async fn the_names_of_an_older_backup_are_found_as_before() {
     for before in [String::from("CREATE TABLE Öfen (a int)"), format!("{FOLD} = off")] {
         let to = cluster();
         to.ok(&before).await;
-        let warnings = to.warnings(&format!("RESTORE TABLE ärzte FROM {url}")).await;
+        let warnings = to.differences(&format!("RESTORE TABLE ärzte FROM {url}")).await;
         assert!(matches!(&warnings[..], [only] if only.contains("keeps capitals")), "{before}");
         assert_eq!(to.ok("SELECT имя FROM ärzte").await, ["7"]);
     }
@@ -46,11 +46,11 @@ async fn a_table_of_a_database_that_folds_is_found_as_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn capitals_that_come_into_a_database_that_folds_get_a_warning() {
+async fn capitals_that_come_into_a_database_that_folds_are_a_difference() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok(CREATE).await;
     from.ok(&format!("BACKUP INTO {url}")).await;
     to.ok(&format!("{FOLD} = on")).await;
-    let warnings = to.warnings(&format!("RESTORE TABLE \"Ärzte\" FROM {url}")).await;
+    let warnings = to.differences(&format!("RESTORE TABLE \"Ärzte\" FROM {url}")).await;
     assert!(matches!(&warnings[..], [only] if only.contains("folds capitals")), "{warnings:?}");
 }

@@ -494,7 +494,7 @@ async fn a_table_brings_the_casts_of_its_new_types() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_routines_of_a_cast_do_not_keep_a_table_from_being_restored() {
+async fn a_cast_whose_routine_conflicts_is_a_difference() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok("CREATE TYPE colour AS ENUM ('r');
         CREATE FUNCTION word() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN 'old'; END$$;
@@ -510,7 +510,7 @@ async fn the_routines_of_a_cast_do_not_keep_a_table_from_being_restored() {
         CREATE FUNCTION shown(int) RETURNS text LANGUAGE sql AS $$SELECT 'int'$$;
         CREATE FUNCTION numbered(int) RETURNS int LANGUAGE sql AS 'SELECT 5'")
         .await;
-    let warnings = to.warnings(&format!("RESTORE TABLE t FROM {url}")).await;
+    let warnings = to.differences(&format!("RESTORE TABLE t FROM {url}")).await;
     assert!(matches!(&warnings[..], [only] if only.contains("numbered")), "{warnings:?}");
     assert_eq!(to.ok("SELECT c::text, shown(1), numbered(1) FROM t").await, ["old|int|5"]);
 }

@@ -94,7 +94,8 @@ impl Definitions {
                 Some(error) => {
                     let message = format!("a cast is not restored: {}", error.message);
                     let detail = "The cast needs another routine of that name.";
-                    warnings.push(SqlError::new(SqlState::WARNING, message).with_detail(detail));
+                    let warning = SqlError::new(SqlState::WARNING, message).with_detail(detail);
+                    warnings.push(warning.with_hint("Rename or drop the routine first."));
                 }
                 None => kept.push(cast),
             }

@@ -121,11 +121,11 @@ fn other_folding(database: &str, has_folded: bool) -> SqlError {
     let (difference, hint) = match has_folded {
         true => (
             "keeps capitals beyond ASCII in names, which the database of the backup folded",
-            format!("Write the restored names in small letters, or set {FOLDING_SETTING}."),
+            format!("Set {FOLDING_SETTING}, or use RESTORE DATABASE … AS."),
         ),
         false => (
             "folds capitals beyond ASCII in names, which the database of the backup kept",
-            format!("Write the restored names in quotes, or reset {FOLDING_SETTING}."),
+            format!("Reset {FOLDING_SETTING}, or use RESTORE DATABASE … AS."),
         ),
     };
     let message = format!("database \"{database}\" {difference}");

@@ -1,6 +1,6 @@
 //! `BACKUP` and `RESTORE`.
 
-use quorate_commands::{BackupCommand, Restored, StatementKind, parse};
+use quorate_commands::{BackupCommand, Differences, Restored, StatementKind, parse};
 use quorate_syntax::asof::AsOf;
 use quorate_types::error::{SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
@@ -26,7 +26,8 @@ fn backups_are_made_restored_and_shown() {
     let named = vec![QualifiedName::public("a"), QualifiedName::public("B")];
     let sql = "BACKUP TABLE a, public.\"B\", A INTO 'file:///b'";
     assert_eq!(command(sql), backup(named));
-    let restore = |what, as_of| BackupCommand::Restore { what, url: url(), as_of };
+    let differences = Differences::Refused;
+    let restore = |what, as_of| BackupCommand::Restore { what, url: url(), as_of, differences };
     assert_eq!(command("RESTORE FROM 'file:///b'"), Ok(restore(Restored::All, None)));
     let as_of = AsOf::Text { text: String::from("-1h"), interval: false };
     assert_eq!(
@@ -59,6 +60,7 @@ fn what_is_not_whole_is_no_command() {
         "RESTORE DATABASE a AS FROM 'x'",
         "RESTORE TABLE a AS b, a AS c FROM 'x'",
         "RESTORE FROM 'x' AS OF SYSTEM TIME",
+        "RESTORE FROM 'x' WITH differences",
         "SHOW BACKUPS FROM",
     ] {
         let error = parse(sql).expect_err(sql);
