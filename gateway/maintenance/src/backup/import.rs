@@ -207,6 +207,7 @@ impl Restores {
         let saved = Vec::from_iter(manifest.tables.iter().map(|table| table.definition.clone()));
         let folding = folded(&manifest, wanted);
         let token_homes = TokenHomes::of(&manifest, wanted);
+        manifest.definitions.move_old_defaults();
         select(&mut manifest, wanted, &target)?;
         let is_origin = manifest.cluster == cluster;
         let restored = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));

@@ -141,8 +141,7 @@ impl Copier<'_> {
             let id = there.unwrap_or_else(|| self.next_id());
             self.renumbering.roles.insert(role.id, id);
             if there.is_none() {
-                // Default privileges of earlier formats name no database.
-                self.new.roles.push(RoleDef { id, defaults: Vec::new(), ..role.clone() });
+                self.new.roles.push(RoleDef { id, ..role.clone() });
             }
         }
     }
