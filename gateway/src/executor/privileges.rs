@@ -510,23 +510,26 @@ impl Privileges {
         let mut op = op.clone();
         // An earlier release accepted what is refused here, and its objects must load from a dump.
         let mut warnings = Vec::new();
-        let mut unless_dumped = |checked: Result<(), SqlError>| match checked {
+        let mut unless_dumped = |checked: Result<(), SqlError>, outcome: &str| match checked {
             Err(error)
                 if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
                     && !settings.cached().checks_bodies =>
             {
-                let message = format!("{}, and is ignored", error.message);
+                let message = format!("{}, and {outcome}", error.message);
                 warnings.push(SqlError::new(SqlState::WARNING, message));
                 Ok(())
             }
             other => other,
         };
-        unless_dumped(op.check_deferral())?;
-        unless_dumped(stored_by(&op).map_or(Ok(()), |(level, name, _)| check_level(name, level)))?;
+        unless_dumped(op.check_deferral(), "the key is checked at once")?;
+        let placed = stored_by(&op).map_or(Ok(()), |(level, name, _)| check_level(name, level));
+        unless_dumped(placed, "has no effect, as in the dumped database")?;
         // Dumps from other clusters name owners that do not exist here.
         let skips_owner = self.is_open && !settings.cached().checks_bodies;
         match &mut op {
-            DdlOp::Collation(collation) => unless_dumped(collation.check_options(catalog))?,
+            DdlOp::Collation(collation) => {
+                unless_dumped(collation.check_options(catalog), "is ignored")?;
+            }
             DdlOp::Role(role) => self.issue_for_roles(settings, role)?,
             DdlOp::Trigger(trigger) => trigger.issued_by(catalog, self.role),
             DdlOp::Routine(routine) => {
@@ -542,7 +545,7 @@ impl Privileges {
                     }
                     if let Property::Setting(name, value) = property {
                         let set = settings.clone().set(name, Some(value.as_str()), true, true);
-                        unless_dumped(set.map(drop))?;
+                        unless_dumped(set.map(drop), "may fail the routine's calls")?;
                     }
                 }
             }

@@ -352,6 +352,13 @@ impl Host for SessionValues {
                 "session_authorization" if *value != self.context.session_user => {
                     return Err(SqlError::unsupported("SET session_authorization for a routine"));
                 }
+                // A dump or an earlier release may have stored any value.
+                _ if let Some(settings) = &self.settings => {
+                    settings.check_supported(name, value).map_err(|error| {
+                        let routine = def.name.sql();
+                        error.with_hint(format!("Run ALTER ROUTINE {routine} RESET {name}."))
+                    })?;
+                }
                 _ => {}
             }
         }

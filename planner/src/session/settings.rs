@@ -51,6 +51,12 @@ pub trait SettingsAccess: fmt::Debug + Send + Sync {
     /// As for `SET`.
     fn set(&self, name: &str, to: Option<&str>, local: bool, role: ObjectId) -> SqlResult<String>;
 
+    /// Checks that a value in a routine's `SET` clause would have its effect.
+    ///
+    /// # Errors
+    /// `0A000`
+    fn check_supported(&self, name: &str, value: &str) -> SqlResult<()>;
+
     /// What the statement's calls of `set_config` have led to, if there were more than `known`.
     fn configured(&self, known: u64) -> Option<Configured>;
 

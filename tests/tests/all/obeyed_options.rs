@@ -66,6 +66,19 @@ async fn only_a_dump_may_defer_a_primary_key_or_name_a_missing_owner() {
 }
 
 #[tokio::test]
+async fn what_only_a_dump_may_define_is_refused_where_it_would_change_a_result() {
+    let shared = shared::Database::create().await;
+    let client = bank::connect(&shared.url(0)).await.unwrap();
+    let dump = "SET check_function_bodies = false;
+        CREATE FUNCTION is_null(n int) RETURNS bool LANGUAGE plpgsql SET transform_null_equals = on
+            AS 'BEGIN RETURN n = NULL; END'";
+    client.batch_execute(dump).await.unwrap();
+    assert_eq!(code_of(&client, "SELECT is_null(1)").await, "0A000");
+    let repaired = "ALTER ROUTINE is_null RESET transform_null_equals; SELECT is_null(1)";
+    client.batch_execute(repaired).await.unwrap();
+}
+
+#[tokio::test]
 async fn log_statement_logs_its_kinds_of_statements_without_values() {
     let _permit = permit::light().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");

@@ -77,7 +77,7 @@ async fn the_dump_of_an_upgraded_database_loads() {
     let loaded = loaded.expect("psql runs");
     let said = String::from_utf8_lossy(&loaded.stderr);
     assert!(loaded.status.success(), "{said}");
-    assert_eq!(said.matches("and is ignored").count(), 3, "{said}");
+    assert_eq!(said.matches("is not supported, and").count(), 3, "{said}");
     let copy = bank::connect(&url).await.expect("it answers");
     let sql = "SELECT concat_ws(' ', word, mine, public.digest_of('url7')) FROM kept";
     let text = async |of: &tokio_postgres::Client| -> String {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use crate::executor::Listed;
 use parking_lot::Mutex;
 use quorate_planner::catalog::ObjectId;
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::session::settings::{
     Configured, CursorRow, PreparedRow, SettingRow, SettingsAccess,
 };
 
 use super::defs::{NO_ROLE, SESSION_USER};
 use super::effects::{Level, check_level};
-use super::{SessionSettings, is_per_transaction};
+use super::{SessionSettings, find, is_per_transaction};
 use crate::executor::privileges::Privileges;
 
 /// A copy of the settings with the statement's changes, which the session applies when the
@@ -92,6 +92,13 @@ impl InUse {
 impl SettingsAccess for InUse {
     fn get(&self, name: &str) -> Result<String, SqlError> {
         self.0.lock().settings.get(name)
+    }
+
+    fn check_supported(&self, name: &str, value: &str) -> Result<(), SqlError> {
+        match find(name).map(|def| def.check(value, def.default)) {
+            Some(Err(error)) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => Err(error),
+            _ => Ok(()),
+        }
     }
 
     fn set(
