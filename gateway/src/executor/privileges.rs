@@ -528,7 +528,7 @@ impl Privileges {
         let skips_owner = self.is_open && !settings.cached().checks_bodies;
         match &mut op {
             DdlOp::Collation(collation) => {
-                unless_dumped(collation.check_options(catalog), "is ignored")?;
+                unless_dumped(collation.check_options(catalog), "no query can order by it")?;
             }
             DdlOp::Role(role) => self.issue_for_roles(settings, role)?,
             DdlOp::Trigger(trigger) => trigger.issued_by(catalog, self.role),

@@ -71,8 +71,16 @@ async fn what_only_a_dump_may_define_is_refused_where_it_would_change_a_result()
     let client = bank::connect(&shared.url(0)).await.unwrap();
     let dump = "SET check_function_bodies = false;
         CREATE FUNCTION is_null(n int) RETURNS bool LANGUAGE plpgsql SET transform_null_equals = on
-            AS 'BEGIN RETURN n = NULL; END'";
+            AS 'BEGIN RETURN n = NULL; END';
+        CREATE COLLATION thai (provider = icu, locale = 'th-u-ka-noignore');
+        CREATE TABLE word (t text COLLATE thai PRIMARY KEY); INSERT INTO word VALUES ('a-b');
+        CREATE VIEW sorted AS SELECT t FROM word ORDER BY t";
     client.batch_execute(dump).await.unwrap();
+    for sql in ["TABLE sorted", "SELECT max(t) FROM word", "SELECT FROM word WHERE t < 'b'"] {
+        assert_eq!(code_of(&client, sql).await, "0A000", "{sql}");
+    }
+    let found = client.query(r#"SELECT FROM word WHERE t = 'a-b' ORDER BY t COLLATE "C""#, &[]);
+    assert_eq!(found.await.unwrap().len(), 1);
     assert_eq!(code_of(&client, "SELECT is_null(1)").await, "0A000");
     let repaired = "ALTER ROUTINE is_null RESET transform_null_equals; SELECT is_null(1)";
     client.batch_execute(repaired).await.unwrap();

@@ -46,6 +46,13 @@ impl Binder<'_> {
     }
 
     fn in_order(&mut self, value: Expr, collation: CollationId) -> SqlResult<Expr> {
+        // A dump or an earlier release may have defined an order that is not followed.
+        if let Some(named) =
+            collation.typed().filter(|_| !self.purpose.fills && !self.reader.is_fixed)
+        {
+            let hint = "Write another COLLATE here, or give the column another collation.";
+            named.collation().check_options().map_err(|error| error.with_hint(hint))?;
+        }
         let order = self.order_of(collation);
         if let Some(element) = self.element_to_order(value.ty, order) {
             let ty = array_of(self.in_order(Expr::null(element), collation)?.ty)?;
