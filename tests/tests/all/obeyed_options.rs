@@ -63,6 +63,13 @@ async fn only_a_dump_may_defer_a_primary_key_or_name_a_missing_owner() {
     for (sql, _) in statements {
         client.batch_execute(sql).await.expect(sql);
     }
+    let lending = "CREATE FUNCTION f() RETURNS int SECURITY DEFINER RETURN 1;
+        CREATE VIEW v AS TABLE t; CREATE ROLE obeyed_reader";
+    client.batch_execute(lending).await.unwrap();
+    for object in ["FUNCTION f", "TABLE v"] {
+        let give = format!("ALTER {object} OWNER TO obeyed_nobody");
+        assert_eq!(code_of(&client, &give).await, "42704", "{object}");
+    }
 }
 
 #[tokio::test]

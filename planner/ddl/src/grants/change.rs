@@ -5,7 +5,7 @@ use quorate_catalog::names::is_temporary;
 use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::roles::grants::{add_grant, take_grant};
 use quorate_catalog::roles::{
-    Access, AccessDef, BuiltInGrants, FIRST, Grant, On, RIGHTS, Rights, Sort, denied,
+    Access, AccessDef, BuiltInGrants, FIRST, Grant, On, RIGHTS, Rights, Sort, denied, predefined,
 };
 use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 use quorate_catalog::schemas::lookup::NO_PUBLIC;
@@ -56,6 +56,10 @@ impl AccessOp {
                 let owner = match access.expect_role(to) {
                     Ok(role) => role.id,
                     Err(missing) if issuer.skips_missing => {
+                        if needs_owner(catalog, on, to) {
+                            let hint = "The object acts with its owner's rights. Create the role.";
+                            return Err(missing.with_hint(hint));
+                        }
                         skipped(&missing, change);
                         return Ok(());
                     }
@@ -227,6 +231,20 @@ fn check_grantor(access: &Access, name: &str, issuer: Issuer) -> SqlResult<()> {
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"))
         }
     }
+}
+
+/// Whether an object would lend others the rights of a dump's loader in place of those of its
+/// missing owner. Everybody may call a routine, while a view needs a grant to an existing role.
+fn needs_owner(catalog: &CatalogSnapshot, on: On, missing: &str) -> bool {
+    let id = id_of(on);
+    let is_definer =
+        catalog.routine_by_id(id).is_some_and(|def| def.properties.is_security_definer);
+    let is_query = catalog.view_by_id(id).is_some()
+        || catalog.table_by_id(id).is_some_and(|table| table.materialized.is_some());
+    let is_of_user = |role: ObjectId| role != FIRST && predefined::oid(role).is_none();
+    // That role is PostgreSQL's first superuser.
+    missing != "postgres"
+        && (is_definer || is_query && catalog.access().roles().any(|role| is_of_user(role.id)))
 }
 
 fn skipped(missing: &SqlError, change: &mut CatalogChange) {
