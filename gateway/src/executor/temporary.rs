@@ -83,7 +83,7 @@ pub(crate) struct Temporary {
     pub(super) on_commit: CommitActions,
 }
 
-type Actions = Vec<(QualifiedName, OnCommit)>;
+type Actions = Vec<(ObjectId, OnCommit)>;
 
 /// The `ON COMMIT` action of each temporary table. A rollback restores them with the tables.
 #[derive(Default)]
@@ -164,9 +164,9 @@ impl Temporary {
         if let Some(schema) = catalog.schema(&self.schema) {
             self.in_use = Some(self.builds.begin(schema.id));
         }
-        let actions = self.on_commit.change(savepoints);
-        actions.retain(|(known, _)| known != name);
-        actions.extend(on_commit.map(|action| (name.to_owned(), action)));
+        if let (Some(table), Some(action)) = (catalog.table(name), on_commit) {
+            self.on_commit.change(savepoints).push((table.id, action));
+        }
     }
 }
 

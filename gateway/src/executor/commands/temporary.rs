@@ -1,5 +1,6 @@
 //! Drops and empties the temporary objects of a session.
 
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort};
 use quorate_planner::ddl::tables::TableOp;
 use quorate_planner::ddl::tables::options::OnCommit;
@@ -86,8 +87,9 @@ impl Executor {
 
     /// Runs the `ON COMMIT` actions of temporary tables.
     pub(crate) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
-        for (name, action) in self.temporary.on_commit.current().clone() {
-            let Some(table) = self.txn.catalog().table(&name).cloned() else { continue };
+        for (id, action) in self.temporary.on_commit.current().clone() {
+            let Some(table) = self.txn.catalog().table_by_id(id).cloned() else { continue };
+            let name = table.name.clone();
             match action {
                 OnCommit::Drop => {
                     let names = vec![name];
@@ -119,9 +121,8 @@ impl Executor {
                 }
             }
         }
-        // Another table may get the name of one that is gone.
         let catalog = self.txn.catalog();
-        let is_gone = |(name, _): &(QualifiedName, OnCommit)| catalog.table(name).is_none();
+        let is_gone = |(id, _): &(ObjectId, OnCommit)| catalog.table_by_id(*id).is_none();
         if self.temporary.on_commit.current().iter().any(is_gone) {
             let actions = self.temporary.on_commit.change(self.txn.savepoints_set());
             actions.retain(|action| !is_gone(action));
