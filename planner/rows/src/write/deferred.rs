@@ -39,6 +39,9 @@ pub async fn check(deferred: &Deferred, all: bool, run: &Run) -> SqlResult<()> {
     if all {
         deferred.set(&[], false);
     }
+    // Under READ COMMITTED, the checks see what was committed since the last statement.
+    let txn = run.txn.latest().unwrap_or_else(|| Arc::clone(&run.txn));
+    let run = &Run { txn, ..run.clone() };
     let checks = deferred.checks();
     let mut current_keys = HashMap::new();
     let mut due = Vec::new();
