@@ -1,6 +1,6 @@
 //! The checks and referential actions that a statement's rows cause, in PostgreSQL's order: row by
-//! row, and for each row the keys that reference it, its foreign keys, its unique keys, then
-//! its triggers.
+//! row, and for each row by the names of its triggers. Constraints count as triggers, and
+//! come before those with names in lower case.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -118,6 +118,18 @@ pub(super) enum Event {
     Fire(crate::Firing),
 }
 
+impl Event {
+    /// The name of the trigger that does this work in PostgreSQL, without its number.
+    fn trigger_name(&self) -> &str {
+        match self {
+            Self::Removed(_) => "RI_ConstraintTrigger_a_",
+            Self::Referenced(_) => "RI_ConstraintTrigger_c_",
+            Self::Unique(_) => "Unique_ConstraintTrigger_",
+            Self::Fire(firing) => &firing.trigger.def.name,
+        }
+    }
+}
+
 /// A key that rows reference, and that must have a parent.
 #[derive(Debug, Clone)]
 pub(super) struct Referenced {
@@ -170,6 +182,8 @@ pub(super) struct UniqueValues {
 #[derive(Debug, Default)]
 pub struct Events {
     list: EventList,
+    /// The events of the row that is being written.
+    pub(super) of_row: Vec<Event>,
     /// Whether a cascading update moves children to another key.
     has_movers: bool,
     /// Some parents that `list` already checks, each with the address of its foreign key.
@@ -257,6 +271,23 @@ impl Events {
         self.list.push(event)
     }
 
+    /// Queues the events of a row. One that has moved to another partition was first deleted and
+    /// then inserted, so the triggers of these two events keep their order.
+    pub(super) fn end_row(&mut self) -> SqlResult<()> {
+        let mut events = std::mem::take(&mut self.of_row);
+        let is_fire = |event: &Event| matches!(event, Event::Fire(_));
+        let first_trigger = events.iter().position(is_fire).unwrap_or(events.len());
+        for place in first_trigger..events.len() {
+            let name = events[place].trigger_name();
+            let follows = |other: &Event| !is_fire(other) && other.trigger_name() > name;
+            let overtaken = events[..place].iter().rev().take_while(|other| follows(other)).count();
+            events[place - overtaken..=place].rotate_right(1);
+        }
+        events.drain(..).try_for_each(|event| self.push(event))?;
+        self.of_row = events;
+        Ok(())
+    }
+
     /// Records the checks for an inserted or updated row.
     pub(super) fn written(
         &mut self,
@@ -276,7 +307,7 @@ impl Events {
             if nulls == 0 && before.as_ref() != Some(&after) {
                 let key = foreign_key.key_of_child(&after)?;
                 let referenced = Referenced::new(Arc::clone(foreign_key), key, Cause::Child)?;
-                self.push(Event::Referenced(referenced))?;
+                self.of_row.push(Event::Referenced(referenced));
             }
         }
         for index in table.indexes.iter().filter(|index| index.searched_exclusion().is_some()) {
@@ -285,7 +316,7 @@ impl Events {
                 excluded_values(table, index, row)?.filter(|values| before.as_ref() != Some(values))
             {
                 let table = Arc::clone(table);
-                self.push(Event::Unique(UniqueValues { table, index: index.id, values }))?;
+                self.of_row.push(Event::Unique(UniqueValues { table, index: index.id, values }));
             }
         }
         for index in table
@@ -297,7 +328,7 @@ impl Events {
             let values = values(table, row, &columns)?;
             if index.nulls_equal || !values.contains(&Datum::Null) {
                 let table = Arc::clone(table);
-                self.push(Event::Unique(UniqueValues { table, index: index.id, values }))?;
+                self.of_row.push(Event::Unique(UniqueValues { table, index: index.id, values }));
             }
         }
         Ok(())
@@ -323,7 +354,7 @@ impl Events {
             if !before.contains(&Datum::Null) && !stays {
                 let key = foreign_key.key_of_parent(&before)?;
                 let foreign_key = Arc::clone(foreign_key);
-                self.push(Event::Removed(Removed { foreign_key, key, new }))?;
+                self.of_row.push(Event::Removed(Removed { foreign_key, key, new }));
             }
         }
         Ok(())

@@ -184,7 +184,7 @@ impl RowTriggers {
             self.list.iter_mut().filter(|compiled| compiled.bound.is_for(Timing::After, event))
         {
             if compiled.applies(&self.rows, rows, frame).await? {
-                events.push(Event::Fire(firing(&compiled.bound.trigger, event, rows)))?;
+                events.of_row.push(Event::Fire(firing(&compiled.bound.trigger, event, rows)));
             }
         }
         Ok(())

@@ -636,8 +636,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Queues the `AFTER` triggers for an old and a new row, each with its leaf. A row that has
-    /// moved to another partition was deleted and inserted.
+    /// Queues the checks and `AFTER` triggers for an old and a new row, each with its leaf. A row
+    /// that has moved to another partition was deleted and inserted.
     async fn after(
         &mut self,
         rows: [Option<(usize, &Row)>; 2],
@@ -663,7 +663,7 @@ impl Writer {
                 Box::pin(triggers.after(event, rows, frame, &mut pending.events)).await?;
             }
         }
-        Ok(())
+        pending.events.end_row()
     }
 
     /// Keeps the rows for transition tables, in the columns of the statement's table. For these, a
