@@ -27,6 +27,7 @@ use super::pins::Pin;
 use super::timeline::{Interval, Timeline};
 use super::view::CatalogView;
 use crate::config::ANNOUNCE_TIMEOUT;
+use crate::sequences::restarted::Restarted;
 
 /// The catalog of a transaction, with the schema changes that it has not committed.
 #[derive(Debug, Clone)]
@@ -48,9 +49,8 @@ pub struct PendingSchema {
     garbage: Vec<Span>,
     /// Sequences whose reserved values become invalid.
     sequences: Vec<ObjectId>,
-    /// The sequences among them that the transaction restarted. Until it ends, their values are
-    /// kept in its own writes.
-    pub restarted: Vec<ObjectId>,
+    /// The sequences among them that the transaction restarted.
+    pub restarted: Restarted,
     /// Tables that the transaction has attached as partitions.
     pub attached: Vec<ObjectId>,
 }
@@ -68,7 +68,7 @@ impl PendingSchema {
             is_shared: false,
             garbage: Vec::new(),
             sequences: Vec::new(),
-            restarted: Vec::new(),
+            restarted: Restarted::default(),
             attached: Vec::new(),
         }
     }
@@ -229,7 +229,7 @@ impl SchemaChanger {
         pending.is_shared |= is_shared && !change.writes.is_empty();
         let changed = change.sequences.iter().filter_map(|id| catalog.sequence_by_id(*id));
         let restarted = changed.filter(|def| change.writes.iter().any(|w| w.key == def.key()));
-        pending.restarted.extend(restarted.map(|def| def.id));
+        restarted.for_each(|def| pending.restarted.add(def.id));
         pending.sequences.extend(change.sequences);
         Ok((change.notices, !change.writes.is_empty()))
     }

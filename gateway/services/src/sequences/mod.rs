@@ -6,10 +6,11 @@
 //! discards its block. A restart also begins a new generation, so no gateway misses it.
 //!
 //! A value is returned at most once, unless the sequence is set back. A transaction that restarts a
-//! sequence keeps the position in its own writes; others see the restart, and the values taken
+//! sequence keeps the position to itself; others see the restart, and the values taken
 //! since, when it commits.
 
 mod ahead;
+pub mod restarted;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -43,6 +44,7 @@ use quorate_txn::config::{SEQUENCE_BLOCK, SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_
 use quorate_txn::injected_bugs::Bug;
 
 use self::ahead::Ahead;
+use self::restarted::{Counter, Restarted};
 use crate::cluster::Cluster;
 use crate::config::SEQUENCE_INVALIDATE_TIMEOUT;
 
@@ -156,13 +158,6 @@ impl Sequences {
         let next = run.first.wrapping_add(increment);
         let block = Block { generation, next, left: run.count - 1, increment, size, taken_at: now };
         self.blocks.lock().insert(def.id, block);
-        Ok(run.first)
-    }
-
-    /// The next value of a sequence that a transaction has restarted.
-    async fn next_in(&self, txn: &Txn, def: &SequenceDef) -> Result<i64, SqlError> {
-        let (run, after) = def.take(sequence_state(txn, def).await?, 1)?;
-        txn.write(WriteOp::put(def.key(), after.encode()))?;
         Ok(run.first)
     }
 
@@ -329,7 +324,7 @@ pub struct Access {
     role: ObjectId,
     is_read_only: bool,
     /// The statement's transaction, and the sequences that it has restarted.
-    restarted: Option<(Arc<Txn>, Vec<ObjectId>)>,
+    restarted: Option<(Arc<Txn>, Restarted)>,
 }
 
 impl fmt::Debug for Access {
@@ -381,14 +376,15 @@ impl Access {
         })
     }
 
-    /// Uses the writes of a transaction for the sequences that it has restarted.
-    pub fn after_restarts(self, txn: &Arc<Txn>, ids: &[ObjectId]) -> Self {
-        Self { restarted: (!ids.is_empty()).then(|| (txn.clone(), ids.to_vec())), ..self }
+    /// Uses the counters of a transaction for the sequences that it has restarted.
+    pub fn after_restarts(self, txn: &Arc<Txn>, all: &Restarted) -> Self {
+        Self { restarted: (!all.is_empty()).then(|| (txn.clone(), all.clone())), ..self }
     }
 
-    /// The transaction whose writes hold the position of a sequence, if it was restarted.
-    fn keeper(&self, def: &SequenceDef) -> Option<&Txn> {
-        self.restarted.as_ref().filter(|(_, ids)| ids.contains(&def.id)).map(|(txn, _)| &**txn)
+    /// The transaction that has restarted a sequence, with its counter.
+    fn keeper(&self, def: &SequenceDef) -> Option<(&Txn, &Counter)> {
+        let (txn, all) = self.restarted.as_ref()?;
+        Some((&**txn, all.counter(def.id)?))
     }
 
     /// Finds a sequence on which the role has one of these rights.
@@ -521,7 +517,7 @@ impl SequenceAccess for Access {
         let def = def.clone();
         Ok(later(is_shared && !has_counter, async move {
             let value = match self.keeper(&def) {
-                Some(txn) => self.sequences.next_in(txn, &def).await?,
+                Some((txn, counter)) => counter.next(txn, &def).await?,
                 None if self.sequences.finds_counter(&def).await? => {
                     self.session.ahead.next(&self.sequences.kv, &def).await?
                 }
@@ -554,19 +550,21 @@ impl SequenceAccess for Access {
         let def = self.find(of)?.clone();
         self.check_session(&def)?;
         Ok(Box::pin(async move {
-            let keeper = self.keeper(&def);
-            if keeper.is_none() && self.sequences.finds_counter(&def).await? {
+            if let Some((txn, counter)) = self.keeper(&def) {
+                let state = counter.position(txn, &def).await?;
+                return Ok((state.last, state.called));
+            }
+            if self.sequences.finds_counter(&def).await? {
                 self.session.ahead.clear();
                 let state = self.sequences.kv.counter_position(&def).await?;
                 return Ok((state.last, state.called));
             }
             // With a cache, other nodes may be further on. PostgreSQL shows the reserved end too.
-            let shows_stored = keeper.is_some() || def.cache > 1;
-            if let Some(last) = self.sequences.last(def.id).filter(|_| !shows_stored) {
+            if let Some(last) = self.sequences.last(def.id).filter(|_| def.cache <= 1) {
                 return Ok((last, true));
             }
             let txn = Txn::begin(self.sequences.kv.clone(), true);
-            let state = sequence_state(keeper.unwrap_or(&txn), &def).await?;
+            let state = sequence_state(&txn, &def).await?;
             Ok((state.last, state.called))
         }))
     }
@@ -587,7 +585,7 @@ impl SequenceAccess for Access {
         let state = SequenceState { last: value, called };
         Ok(later(self.keeper(&def).is_none(), async move {
             match self.keeper(&def) {
-                Some(txn) => txn.write(WriteOp::put(def.key(), state.encode()))?,
+                Some((_, counter)) => counter.set(state),
                 None => self.sequences.set_value(&def, state).await?,
             }
             Ok(if called { self.given(def.id, value) } else { Datum::Int(value) })

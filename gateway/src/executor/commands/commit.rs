@@ -308,6 +308,7 @@ impl Executor {
             Box::pin(self.cursors.before_commit(&self.settings)).await?;
         }
         self.txn.write_token(&open)?;
+        open.schema.restarted.write(&open.txn, open.catalog())?;
         let notifications = open.notifications.clone();
         let notifies = !notifications.is_unused();
         if notifies {
