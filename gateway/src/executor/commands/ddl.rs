@@ -10,6 +10,7 @@ use quorate_planner::ddl::grants::AccessOp;
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::rights::check_creates;
 use quorate_planner::ddl::schemas::SchemaOp;
+use quorate_planner::ddl::tables::TableOp;
 use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
@@ -26,6 +27,7 @@ use quorate_services::schema::in_block::Block;
 use quorate_services::schema::step_locks::is_online;
 use quorate_services::schema::{Author, password};
 
+use super::pending_triggers::PendingTriggers;
 use crate::executor::Executor;
 use crate::executor::Situation;
 use crate::executor::outcome::{Outcome, tag};
@@ -146,6 +148,8 @@ impl Executor {
             Some(relation) => Box::pin(self.create_from_query(&bound, relation)).await?,
             None => {
                 let ops = op.parts(&self.txn.catalog())?;
+                let pending = PendingTriggers::of(self.txn.open());
+                pending.refuse_altered(op, &ops, &before)?;
                 if (needs_transaction(op, &ops) || script.is_some()) && self.txn.is_idle() {
                     self.begin_implicit();
                 }
@@ -164,6 +168,9 @@ impl Executor {
                     Box::pin(self.fire(&triggers, Timing::Before)).await?;
                     self.change_schema(part).await?;
                     Box::pin(self.fire(&triggers, Timing::After)).await?;
+                }
+                if matches!(op, DdlOp::Table(TableOp::Truncate { .. })) {
+                    pending.refuse_truncated([&before, &self.txn.catalog()])?;
                 }
                 tag(op.tag())
             }

@@ -11,6 +11,7 @@ mod filling;
 mod indexes;
 mod large_objects;
 mod locks;
+mod pending_triggers;
 mod prepared;
 mod set;
 mod temporary;
