@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::{ObjectId, TableDef};
+use quorate_planner::catalog::TableDef;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::memory::{Charge, Ledger};
@@ -18,6 +18,7 @@ use quorate_planner::rows::{Basis, RowBuffer};
 use quorate_planner::session::settings::CursorRow;
 use quorate_planner::types::FormatSettings;
 
+use super::current_of::KeyedScan;
 use super::rows::RowSource;
 use super::settings::SessionSettings;
 
@@ -38,8 +39,8 @@ struct Cursor {
     kept: Option<RowBuffer>,
     /// The settings on which they depend.
     bases: Vec<Basis>,
-    /// The table whose row's key follows the columns.
-    keyed_by: Option<ObjectId>,
+    /// Set while a write may name the cursor's row.
+    scan: Option<KeyedScan>,
     /// The current row, if the cursor is not scrollable.
     last: Option<Vec<Datum<'static>>>,
     /// The number of the current row; 0 is before the first.
@@ -77,7 +78,7 @@ impl Cursors {
         &mut self,
         shown: CursorRow,
         (rows, keeps_rows): (RowSource, bool),
-        keyed_by: Option<ObjectId>,
+        scan: Option<KeyedScan>,
         savepoints: u64,
     ) -> Result<(), SqlError> {
         let mut charge = Ledger::shared().cursor_memory();
@@ -87,7 +88,7 @@ impl Cursors {
             rows,
             kept: keeps_rows.then(RowBuffer::default),
             bases: Vec::new(),
-            keyed_by,
+            scan,
             last: None,
             at: 0,
             has_failed: false,
@@ -141,11 +142,15 @@ impl Cursors {
         self.0.lock().get(name).map(|cursor| cursor.columns.clone())
     }
 
-    /// The key of a cursor's current row.
+    /// The key under which a cursor has read its current row, and how it has read that.
     ///
     /// # Errors
     /// `34000` if there is no such cursor, `24000` if it is not positioned on a row of that table.
-    pub(super) fn current(&self, name: &str, table: &TableDef) -> Result<Datum<'static>, SqlError> {
+    pub(super) fn current(
+        &self,
+        name: &str,
+        table: &TableDef,
+    ) -> Result<(Datum<'static>, KeyedScan), SqlError> {
         let cursors = self.0.lock();
         let cursor = cursors.get(name).ok_or_else(|| no_cursor(name))?;
         let wrong = |why: &str| {
@@ -154,15 +159,12 @@ impl Cursors {
         if cursor.is_held {
             return Err(wrong("is held from a previous transaction"));
         }
-        if cursor.keyed_by != Some(table.id) {
+        let Some(scan) = cursor.scan.clone().filter(|scan| scan.table == table.id) else {
             let table = table.name.local();
             return Err(wrong(&format!("is not a simply updatable scan of table \"{table}\"")));
-        }
-        cursor
-            .row()
-            .and_then(<[_]>::last)
-            .cloned()
-            .ok_or_else(|| wrong("is not positioned on a row"))
+        };
+        let key = cursor.row().and_then(<[_]>::last).cloned();
+        Ok((key.ok_or_else(|| wrong("is not positioned on a row"))?, scan))
     }
 
     /// The rows of `pg_cursors`.
@@ -185,6 +187,7 @@ impl Cursors {
     /// Closes cursors at the end of a transaction. `WITH HOLD` cursors survive a commit.
     pub(super) fn end(&mut self, committed: bool) {
         self.0.get_mut().retain(|_, cursor| {
+            cursor.scan = None;
             cursor.is_held |= committed && cursor.holds;
             cursor.is_held
         });

@@ -21,6 +21,7 @@ mod client;
 mod commands;
 pub(crate) mod contention;
 mod copy;
+mod current_of;
 mod cursors;
 mod ending;
 mod forwarding;

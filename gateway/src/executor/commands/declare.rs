@@ -6,6 +6,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Declare, StatementKind, parse};
 use quorate_planner::session::settings::CursorRow;
 
+use crate::executor::current_of::KeyedScan;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::Params;
 use crate::executor::statement::prepared::PreparedStatement;
@@ -65,7 +66,10 @@ impl Executor {
             scrolls: declare.scrolls == Some(true),
             declared_us: self.gateway.kv().clock().physical().to_micros(),
         };
-        self.cursors.insert(shown, (rows, keeps_rows), plan.keyed_by, self.txn.savepoints_set())?;
+        let locks_rows = plan.locks_rows().is_some();
+        let keyed = plan.keyed_by.zip(self.txn.open());
+        let scan = keyed.map(|(table, open)| KeyedScan::new(table, locks_rows, open));
+        self.cursors.insert(shown, (rows, keeps_rows), scan, self.txn.savepoints_set())?;
         Ok(tag("DECLARE CURSOR"))
     }
 }

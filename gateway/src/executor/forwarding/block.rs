@@ -71,6 +71,7 @@ impl Executor {
             && self.gateway.catalog().is_current(base)
             && (open.txn.takes_snapshot() || open.txn.read_ts() >= base.changed_at)
             && !open.deferred.has_modes()
+            && !open.deferred.vacated.is_watched()
             // The stand-in would wait for this session.
             && self.txn.locks.held().iter().all(|(_, mode)| mode.is_weak());
         is_lendable.then(|| base.catalog.version())

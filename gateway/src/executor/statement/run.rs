@@ -90,10 +90,11 @@ impl Executor {
         if situation.is_tentative && plan.short_write(self.txn.running()?.catalog()).is_none() {
             return Err(SqlError::internal("a new plan has to run by itself"));
         }
-        if let Some((cursor, table)) = &plan.current_of {
-            params.push(self.cursors.current(cursor, table)?);
-        }
         self.lock_unless_repeatable(&plan).await?;
+        if let Some((cursor, table)) = &plan.current_of {
+            let (key, scan) = self.cursors.current(cursor, table)?;
+            params.push(Box::pin(scan.find(key, self.txn.running()?)).await?);
+        }
         if plan.shows_statistics {
             Box::pin(self.gateway.analyzer.load()).await;
         }

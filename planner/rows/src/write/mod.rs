@@ -10,6 +10,7 @@
 //! * `overflow` moves the writes of a large statement to disk, and `event_list` its events.
 //! * `streamed` records for the stream of changes what a commit would not show.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
+//! * [`vacated`] tells cursors which rows have lost their keys.
 
 mod actions;
 mod claims;
@@ -33,6 +34,7 @@ mod streamed;
 pub mod triggers;
 mod unique;
 mod untouched;
+pub mod vacated;
 mod writer;
 
 use std::sync::Arc;

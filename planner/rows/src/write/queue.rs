@@ -9,6 +9,7 @@ use quorate_catalog::triggers::Deferral;
 
 use super::events::{Referenced, UniqueValues};
 use super::foreign::ForeignKey;
+use super::vacated::Vacated;
 use crate::Firing;
 
 /// A deferred check.
@@ -27,6 +28,8 @@ pub struct Deferred {
     checks: Mutex<Vec<Check>>,
     /// The modes from `SET CONSTRAINTS`, for one constraint or for all.
     modes: Mutex<Vec<(Option<Constraint>, bool)>>,
+    /// The keys that the transaction's rows have lost. They are rolled back with the checks.
+    pub vacated: Vacated,
 }
 
 /// The number of checks and modes at some point of a transaction.
@@ -34,6 +37,7 @@ pub struct Deferred {
 pub struct DeferredMark {
     checks: usize,
     modes: usize,
+    vacated: usize,
 }
 
 /// The queued triggers that have not run, each with its place.
@@ -51,13 +55,16 @@ fn pending_triggers(checks: &[Check]) -> impl Iterator<Item = (usize, &Firing)> 
 impl Deferred {
     /// A mark for [`Self::roll_back`].
     pub fn mark(&self) -> DeferredMark {
-        DeferredMark { checks: self.checks.lock().len(), modes: self.modes.lock().len() }
+        let checks = self.checks.lock().len();
+        let modes = self.modes.lock().len();
+        DeferredMark { checks, modes, vacated: self.vacated.mark() }
     }
 
     /// Drops the checks and modes that were added since a mark.
     pub fn roll_back(&self, mark: DeferredMark) {
         self.checks.lock().truncate(mark.checks);
         self.modes.lock().truncate(mark.modes);
+        self.vacated.roll_back(mark.vacated);
     }
 
     /// `SET CONSTRAINTS`; an empty list stands for all constraints.
@@ -117,9 +124,9 @@ impl Deferred {
         self.checks.lock().len()
     }
 
-    /// Whether no check is queued and no mode is set.
+    /// Whether no check is queued, no mode is set and no key is watched.
     pub fn is_unused(&self) -> bool {
-        self.is_empty() && !self.has_modes()
+        self.is_empty() && !self.has_modes() && !self.vacated.is_watched()
     }
 
     /// Whether `SET CONSTRAINTS` has set a mode.

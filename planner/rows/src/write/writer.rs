@@ -606,6 +606,7 @@ impl Writer {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
                 self.show_key(&after, frame);
+                note_vacated(key, Some(&after), frame.run()?);
                 pending.claim(target, &after, &frame.run()?.catalog)?;
                 pending.events.written(&target.def, target.enforced(frame)?, row, Some(&old))?;
                 pending.writes.update(before, after);
@@ -615,12 +616,14 @@ impl Writer {
                 pending.writes.delete(before);
                 let target = &self.leaves[*other].target;
                 let entries = self.leaves[*other].stamped_entries(row, frame)?;
+                note_vacated(key, Some(&entries), frame.run()?);
                 self.show_key(&entries, frame);
                 self.leaves[*other].shape.check_new_keys(&[], &entries)?;
                 pending.insert(target, row, entries, frame)?;
                 self.leaves[*other].usage.wrote(Figure::Inserts);
             }
             (None, None) => {
+                note_vacated(key, None, frame.run()?);
                 pending.stream_delete(target, &before, frame.run()?)?;
                 pending.writes.delete(before);
             }
@@ -717,6 +720,14 @@ impl Writer {
             None => frame.set_null(&self.new),
         }
         self.add_returned(frame).await
+    }
+}
+
+/// Tells the transaction's cursors that the row with a key gets these entries, or is deleted.
+fn note_vacated(key: &[u8], new: Option<&Entries>, run: &crate::Run) {
+    if let Some(deferred) = run.session.deferred() {
+        let new_key = new.map(|all| all[0].pair.as_ref().map_or(key, |pair| &pair.0[..]));
+        deferred.vacated.note(key, new_key);
     }
 }
 
