@@ -5,6 +5,7 @@ mod begun;
 mod cache;
 pub(super) mod chosen;
 pub(super) mod defs;
+mod descriptors;
 pub(crate) mod effects;
 pub(super) mod in_use;
 

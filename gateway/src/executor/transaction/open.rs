@@ -128,7 +128,7 @@ impl Open {
         match self.savepoints.last() {
             Some(last) => {
                 last.release_locks_since(&self);
-                settings.back_to(&last.settings);
+                settings.back_to_savepoint(&last.settings);
             }
             None => {
                 self.txn.end();

@@ -101,7 +101,7 @@ impl Transaction {
             open.roll_back(savepoint.mark);
             savepoint.release_locks_since(open);
             open.schema = savepoint.schema.clone();
-            settings.back_to(&savepoint.settings);
+            settings.back_to_savepoint(&savepoint.settings);
         }
         self.running()?.release(savepoint.mark);
         Ok(savepoint.number)
@@ -130,7 +130,7 @@ impl Transaction {
         open.roll_back(savepoint.mark);
         savepoint.release_locks_since(open);
         open.schema = savepoint.schema.clone();
-        settings.back_to(&savepoint.settings);
+        settings.back_to_savepoint(&savepoint.settings);
         let number = savepoint.number;
         self.undone_since = Some(number);
         self.state = match std::mem::replace(&mut self.state, State::Idle) {

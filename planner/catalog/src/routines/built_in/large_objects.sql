@@ -68,6 +68,7 @@ BEGIN
     PERFORM pg_check_large_object(object, 'own');
     DELETE FROM pg_large_objects.pages WHERE id = object;
     DELETE FROM pg_large_objects.objects WHERE id = object;
+    PERFORM pg_outdate_large_object(object);
     RETURN 1;
 END
 
@@ -122,7 +123,8 @@ BEGIN
     LEFT JOIN (SELECT page, data FROM pg_large_objects.pages
         WHERE id = object AND page IN (first, last)) stored ON page = number
     ON CONFLICT (id, page) DO UPDATE SET data = excluded.data;
-    UPDATE pg_large_objects.objects SET size = stop WHERE id = object AND size < stop;
+    UPDATE pg_large_objects.objects SET size = greatest(size, stop) WHERE id = object;
+    PERFORM pg_outdate_large_object(object);
 END
 
 pg_resize_large_object(object oid, length int8) void definer
@@ -138,6 +140,7 @@ BEGIN
     UPDATE pg_large_objects.pages SET data = substr(data, 1, (length % 8192)::int4)
     WHERE id = object AND page = last;
     UPDATE pg_large_objects.objects SET size = length WHERE id = object;
+    PERFORM pg_outdate_large_object(object);
 END
 
 pg_give_large_object(object oid, role regrole) void definer
@@ -177,8 +180,47 @@ BEGIN
         FROM pg_large_objects.objects LEFT JOIN pg_roles r ON r.oid = owner::oid) listed;
 END
 
+pg_large_object_version(object oid) int8 definer
+BEGIN
+    PERFORM pg_check_large_object(object, 'read');
+    RETURN (SELECT xmin::text::int8 FROM pg_large_objects.objects WHERE id = object);
+END
+
 -- The other functions run with their caller's rights. A descriptor is a local setting with the
--- object, the position and the mode. Each use checks the privileges again.
+-- object, the position, the mode and a version. Each use checks the privileges again.
+-- One that only reads must show the object as it was opened, so it fails once that has changed.
+-- Its version is -1 if this transaction has changed it, and 0 if no other one's change is visible.
+
+pg_outdate_large_object(object oid) void
+DECLARE
+    descriptor int4 := 0;
+    setting text;
+    state int8[];
+BEGIN
+    LOOP
+        setting := pg_catalog.current_setting('large_objects.d' || descriptor, true);
+        EXIT WHEN setting IS NULL;
+        state := nullif(setting, '');
+        IF state[1] = object::int8 AND state[3] & 131072 = 0 THEN
+            state[4] := -1;
+            PERFORM pg_catalog.set_config('large_objects.d' || descriptor, state::text, true);
+        END IF;
+        descriptor := descriptor + 1;
+    END LOOP;
+END
+
+pg_check_large_object_version(state int8[]) void
+BEGIN
+    IF state[4] < 0 THEN
+        RAISE 'large object % has changed since it was opened for reading', state[1]
+        USING ERRCODE = '0A000', HINT = 'Open it again, or open it for reading and writing.';
+    ELSIF state[4] = 0 THEN
+        RETURN;
+    ELSIF state[4] IS DISTINCT FROM pg_catalog.pg_large_object_version(state[1]::oid) THEN
+        RAISE 'large object % has changed since it was opened for reading', state[1]
+        USING ERRCODE = '40001', HINT = 'Retry the transaction, or use REPEATABLE READ.';
+    END IF;
+END
 
 lo_creat(mode int4) oid
 BEGIN
@@ -200,15 +242,20 @@ END
 lo_open(object oid, mode int4) int4
 DECLARE
     descriptor int4 := 0;
+    version int8 := 0;
 BEGIN
     IF mode & 393216 = 0 THEN
         RAISE 'invalid flags for opening a large object: %', mode USING ERRCODE = '22023';
     END IF;
-    PERFORM pg_catalog.pg_large_object_size(object, mode & 131072 <> 0);
+    IF mode & 131072 = 0 AND pg_catalog.current_setting('transaction_isolation') LIKE 'read %' THEN
+        version := pg_catalog.pg_large_object_version(object);
+    ELSE
+        PERFORM pg_catalog.pg_large_object_size(object, mode & 131072 <> 0);
+    END IF;
     WHILE pg_catalog.current_setting('large_objects.d' || descriptor, true) <> '' LOOP
         descriptor := descriptor + 1;
     END LOOP;
-    PERFORM pg_catalog.set_config('large_objects.d' || descriptor, ARRAY[object::int8, 0, mode]::text, true);
+    PERFORM pg_catalog.set_config('large_objects.d' || descriptor, ARRAY[object::int8, 0, mode, version]::text, true);
     RETURN descriptor;
 END
 
@@ -239,6 +286,7 @@ BEGIN
         RAISE 'invalid whence setting: %', whence USING ERRCODE = '22023';
     ELSIF whence = 2 THEN
         state[2] := pg_catalog.pg_large_object_size(state[1]::oid, state[3] & 131072 <> 0);
+        PERFORM pg_catalog.pg_check_large_object_version(state);
     END IF;
     state[2] := distance + CASE whence WHEN 0 THEN 0 ELSE state[2] END;
     IF state[2] NOT BETWEEN 0 AND 4398046509056 THEN
@@ -268,6 +316,7 @@ DECLARE
     state int8[] := pg_catalog.pg_large_object_descriptor(descriptor, false);
     bytes bytea := pg_catalog.lo_get(state[1]::oid, state[2], greatest(length, 0));
 BEGIN
+    PERFORM pg_catalog.pg_check_large_object_version(state);
     PERFORM pg_catalog.lo_lseek64(descriptor, pg_catalog.length(bytes), 1);
     RETURN bytes;
 END
