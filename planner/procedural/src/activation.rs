@@ -10,8 +10,10 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::memory::Charge;
 
+use crate::domains::Origin;
 use crate::loops::Portions;
 use crate::plans::{Lent, Plans};
+use crate::program::VariableId;
 use crate::values::{Content, Typed, Value};
 use crate::{Compiled, Host, Request, Response};
 
@@ -26,6 +28,8 @@ pub(crate) struct Activation {
     pub compiled: Arc<Compiled>,
     pub plans: Arc<Plans>,
     pub values: Vec<Value>,
+    /// The records that have a field with a domain.
+    pub origins: Vec<(VariableId, Origin)>,
     /// The instance of each expression that has been evaluated.
     pub lent: Vec<Option<Box<Lent>>>,
     /// The next instruction.

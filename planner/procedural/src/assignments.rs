@@ -11,6 +11,7 @@ use quorate_types::memory::Ledger;
 use quorate_types::{PgType, RowType, watchdog};
 
 use crate::activation::Activation;
+use crate::domains::Origin;
 use crate::program::{QueryId, Step, Target, TypeSource, VariableId};
 use crate::values::{Content, Typed, Value, field_of, record_of};
 
@@ -89,8 +90,12 @@ impl Activation {
         let wanted = Some(&compiled.declared[target.variable]).filter(|_| target.path.is_empty());
         // The value's own type tells whether its fields must be checked.
         let wanted = wanted.filter(|_| compiled.domain_fields[target.variable].is_empty());
-        let value = self.evaluate(value, wanted).await?;
-        self.store(target, value).await
+        let is_record = wanted.is_some_and(|declared| declared.ty == PgType::Unknown);
+        let evaluated = self.evaluate(value, wanted).await?;
+        let origin = is_record.then(|| self.origin_of(value)).flatten();
+        self.store(target, evaluated).await?;
+        self.origins.extend(origin.map(|origin| (target.variable, origin)));
+        Ok(())
     }
 
     /// Gives a variable without a default its first value.
@@ -131,6 +136,9 @@ impl Activation {
             );
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
+        if !self.origins.is_empty() && self.compiled.declared[variable].ty == PgType::Unknown {
+            self.origins.retain(|(known, _)| *known != variable);
+        }
         let bytes = value.bytes();
         self.values[variable] = value;
         self.charge_for(bytes)
@@ -162,9 +170,8 @@ impl Activation {
                         .await?
                     }
                 };
-                let mut checked = compiled.domain_fields[*variable].iter();
-                let value = match checked.find(|(known, _)| *known == place) {
-                    Some((_, field)) => self.converted((value, ty), field).await?,
+                let value = match self.domain_field(*variable, place) {
+                    Some(field) => self.converted((value, ty), &field).await?,
                     None => value,
                 };
                 let bytes = value.length();
@@ -271,24 +278,26 @@ impl Activation {
         &mut self,
         targets: &[Target],
         values: Vec<Typed>,
-        of: &[OutColumn],
+        of: &Arc<[OutColumn]>,
     ) -> SqlResult<()> {
         match self.row_target(targets) {
             Some((variable, row)) => {
+                let has_domains = row.is_none() && of.iter().any(|column| column.domain.is_some());
                 let row = row.map_or_else(|| record_of(of), Ok)?;
                 let is_missing = values.is_empty();
                 let content = Content::Fields(self.fields(values, row).await?);
                 let value = Value { ty: row.ty(), content };
-                if is_missing {
-                    return self.put(variable, value);
+                if !is_missing {
+                    let compiled = Arc::clone(&self.compiled);
+                    let declared = &compiled.declared[variable];
+                    if declared.domain.is_some() {
+                        Box::pin(self.converted((value.datum(None)?, value.ty), declared)).await?;
+                    }
+                    self.check_fields(variable, &value, of).await?;
                 }
-                let compiled = Arc::clone(&self.compiled);
-                let declared = &compiled.declared[variable];
-                if declared.domain.is_some() {
-                    Box::pin(self.converted((value.datum(None)?, value.ty), declared)).await?;
-                }
-                self.check_fields(variable, &value, of).await?;
-                self.put(variable, value)
+                self.put(variable, value)?;
+                self.origins.extend(has_domains.then(|| (variable, Origin::Query(Arc::clone(of)))));
+                Ok(())
             }
             None => self.store_each(targets, values).await,
         }

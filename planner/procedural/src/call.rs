@@ -16,6 +16,7 @@ use quorate_types::keyenc::Datum;
 
 use crate::Host;
 use crate::activation::Activation;
+use crate::domains::Origin;
 use crate::values::{Content, Value};
 
 /// The most routines that may run inside one another.
@@ -91,6 +92,7 @@ impl Activation {
             transition: None,
             plans: Arc::clone(&compiled.plans),
             values: compiled.declared.iter().map(|declared| Value::null(declared.ty)).collect(),
+            origins: Vec::new(),
             lent: program.queries.iter().map(|_| None).collect(),
             loops: (0..program.loops).map(|_| None).collect(),
             guarded: Vec::new(),
@@ -186,6 +188,10 @@ pub fn fire(
             .first_of_trigger
             .ok_or_else(|| SqlError::internal("no trigger function"))?;
         let about = about_trigger(&firing)?;
+        if firing.trigger.table.columns.iter().any(|column| column.domain.is_some()) {
+            let origin = |variable| (variable, Origin::Trigger(Arc::clone(&firing.trigger)));
+            activation.origins.extend([first, first + 1].map(origin));
+        }
         let [old, new] = firing.rows;
         activation.transition = firing.transition;
         let (rows, others) = activation.values[first..].split_at_mut(2);

@@ -33,6 +33,8 @@ pub struct Compiled {
     /// For each variable, whether it is a scalar that needs no check of its own.
     pub(crate) is_plain: Vec<bool>,
     pub(crate) result: Declared,
+    /// The fields of the result that have a domain.
+    pub(crate) result_fields: Vec<(usize, Declared)>,
     pub(crate) plans: Arc<Plans>,
 }
 
@@ -96,7 +98,7 @@ fn domain_fields(source: &TypeSource, ty: PgType, host: &dyn Host) -> Vec<(usize
     let columns = table.map(|id| context.catalog.columns_by_id(id)).unwrap_or_default();
     let fields =
         columns.into_iter().map(|column| Declared { ty: column.ty, domain: column.domain });
-    fields.enumerate().filter(|(_, field)| field.domain.is_some()).collect()
+    Declared::with_domains(fields)
 }
 
 fn name_in(text: &str) -> Option<Vec<String>> {
@@ -189,7 +191,8 @@ impl Compiled {
         let typed = program.variables.iter().zip(&declared);
         let domain_fields =
             typed.map(|(variable, of)| domain_fields(&variable.ty, of.ty, host)).collect();
-        Ok(Self { def, program, declared, domain_fields, is_plain, result, plans })
+        let result_fields = Declared::domain_fields(call, catalog);
+        Ok(Self { def, program, declared, domain_fields, is_plain, result, result_fields, plans })
     }
 
     /// The names in PL/pgSQL are looked up only when a statement runs.

@@ -16,6 +16,7 @@ mod call;
 mod compiled;
 mod conditions;
 mod cursors;
+mod domains;
 mod errors;
 mod expressions;
 mod host;

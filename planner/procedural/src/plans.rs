@@ -20,7 +20,7 @@ use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType, style};
 
 use crate::Host;
-use crate::program::{Program, QueryId, Scope};
+use crate::program::{Program, QueryId, Scope, VariableId};
 use crate::values::Value;
 
 /// The plans that one query keeps for different types of its records.
@@ -118,6 +118,8 @@ pub(crate) struct Expression {
     pub ty: PgType,
     /// Whether it needs the session or privileges.
     pub needs_session: bool,
+    /// The fields of a row that have a domain, with their places.
+    pub domain_fields: Arc<[(usize, Declared)]>,
     pool: Mutex<Vec<Scalar>>,
 }
 
@@ -234,7 +236,7 @@ impl Plan {
     }
 
     pub fn expression(
-        BoundValue { mut expr, inputs, needs, mut calls }: BoundValue,
+        BoundValue { mut expr, domain_fields, inputs, needs, mut calls }: BoundValue,
     ) -> SqlResult<Self> {
         let ty = expr.ty;
         calls.reads.add_expr(&expr);
@@ -242,7 +244,9 @@ impl Plan {
         let needs_session = !needs.is_empty()
             || expr.needs_session()
             || expr.contains(&|part| matches!(part.kind, Kind::Session(_)));
-        let work = Work::Expression(Expression { expr, ty, needs_session, pool: Mutex::default() });
+        let domain_fields = domain_fields.into();
+        let pool = Mutex::default();
+        let work = Work::Expression(Expression { expr, ty, needs_session, domain_fields, pool });
         Ok(Self { inputs, demands: Demands { needs, ..Demands::default() }, calls, work })
     }
 
@@ -251,6 +255,13 @@ impl Plan {
             *scope = visible;
         }
         self
+    }
+
+    /// The variable, if the plan is that of an expression which is nothing else.
+    pub fn only_variable(&self) -> Option<VariableId> {
+        let Work::Expression(Expression { expr, .. }) = &self.work else { return None };
+        let Kind::Param(place) = &expr.kind else { return None };
+        self.inputs.get(*place).filter(|input| input.field.is_none()).map(|input| input.variable)
     }
 
     /// The result columns, if the statement returns rows.

@@ -83,6 +83,13 @@ impl Activation {
             }
         }
         let value = self.converted((value, ty), &compiled.result).await?;
+        if !compiled.result_fields.is_empty()
+            && ty != compiled.result.ty
+            && let Some(row) = RowType::in_type(compiled.result.ty).filter(|_| !value.is_null())
+        {
+            let fields = row.unpack(value.bytes()?)?;
+            Box::pin(self.check_result(&fields, &[])).await?;
+        }
         match compiled.def.returns_set {
             true => self.set.keep([&value])?,
             false => self.result = Value::new(value, compiled.result.ty)?,
@@ -90,10 +97,22 @@ impl Activation {
         Ok(())
     }
 
-    /// Adds a result: the fields of a `row`, or else the only value.
-    async fn add_row(&mut self, mut values: Vec<Typed>, row: Option<RowType>) -> SqlResult<()> {
+    /// Adds a result: the fields of a `row`, or else the only value. They come from these columns,
+    /// or else from variables, which have passed their domains.
+    async fn add_row(
+        &mut self,
+        mut values: Vec<Typed>,
+        row: Option<RowType>,
+        of: &[OutColumn],
+    ) -> SqlResult<()> {
         let value = match row {
-            Some(row) => (row.pack(&self.fields(values, row).await?)?.into(), row.ty()),
+            Some(row) => {
+                let fields = self.fields(values, row).await?;
+                if !of.is_empty() && !self.compiled.result_fields.is_empty() {
+                    Box::pin(self.check_result(&fields, of)).await?;
+                }
+                (row.pack(&fields)?.into(), row.ty())
+            }
             None => values.swap_remove(0),
         };
         self.add_result(value).await
@@ -121,7 +140,8 @@ impl Activation {
         if outputs.is_empty() {
             Ok(())
         } else {
-            self.add_row(outputs, RowType::in_type(compiled.result.ty).filter(|_| is_record)).await
+            let row = RowType::in_type(compiled.result.ty).filter(|_| is_record);
+            self.add_row(outputs, row, &[]).await
         }
     }
 
@@ -170,7 +190,7 @@ impl Activation {
         }
         let mut count = 0;
         while let Some(values) = outcome.next().await? {
-            self.add_row(values, row).await?;
+            self.add_row(values, row, &columns).await?;
             count += 1;
         }
         self.set_count(count);
@@ -188,8 +208,9 @@ impl Activation {
                 break (row, done?);
             }
         };
+        let columns = outcome.columns();
         while let Some(values) = outcome.next().await? {
-            self.add_row(values, row).await?;
+            self.add_row(values, row, &columns).await?;
             if !returns_set {
                 break;
             }

@@ -406,7 +406,9 @@ impl<'a> Binder<'a> {
             let facts = expr.as_column().map(|col| &self.facts[col.index()]);
             let (table_oid, column_no) = facts.map_or((0, 0), |facts| facts.origin);
             let column = OutColumn::new(name, self.declared_type(expr));
-            OutColumn { table_oid, column_no, collation: self.kept_collation(expr), ..column }
+            let domain = self.domain_of(expr);
+            let collation = self.kept_collation(expr);
+            OutColumn { table_oid, column_no, domain, collation, ..column }
         };
         outputs.iter().map(column).collect()
     }

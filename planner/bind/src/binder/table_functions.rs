@@ -69,8 +69,10 @@ impl Binder<'_> {
             return Ok((rel, Item { name: Some(name), schema: None, ..item }.aliased(alias)?));
         }
         let mut defined = Vec::new();
+        let mut domains = Vec::new();
         for (column, ty) in alias.iter().flat_map(|alias| &alias.defined) {
             defined.push((folded(column), self.data_type(ty)?));
+            domains.extend(self.domain_named(ty).map(|domain| (folded(column), domain)));
         }
         let (calls, mut outputs): (Vec<SetCall>, Vec<Vec<Output>>) =
             self.table_calls(written, args, &defined)?.into_iter().unzip();
@@ -91,7 +93,10 @@ impl Binder<'_> {
             outputs[0][0].name = folded(alias.name);
         }
         let (mut values, mut columns) = (Vec::new(), Vec::new());
-        for Output { name, expr } in outputs.into_iter().flatten() {
+        for Output { name, mut expr } in outputs.into_iter().flatten() {
+            if let Some((_, domain)) = domains.iter().find(|(column, _)| *column == name) {
+                expr = self.in_domain(expr, domain)?;
+            }
             let col = expr.as_column().unwrap_or_else(|| self.column_for(&name, &expr));
             values.extend(expr.as_column().is_none().then_some((col, expr)));
             columns.push(Attribute::new(name, self.column(col)));

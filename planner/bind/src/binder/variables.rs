@@ -17,7 +17,7 @@ use super::Binder;
 use super::casts::is_assignable;
 use super::items::{Item, Place, ambiguous};
 use super::query::{Output, Tail};
-use crate::tree::{Calls, Expr, Input, Kind};
+use crate::tree::{Calls, Expr, Input, Kind, RoutineCall};
 
 /// The variables that are visible at a place in a body.
 pub trait Variables {
@@ -84,6 +84,27 @@ impl Declared {
         let RoutineType::Defined { id, is_array: _ } = declared else { return ty.into() };
         Self { ty, domain: catalog.type_by_id(id).and_then(|def| def.domain_of(ty)) }
     }
+
+    /// The fields of a routine's result that have a domain, with their places. They are its
+    /// output arguments, or the columns of a table.
+    pub fn domain_fields(call: &RoutineCall, catalog: &CatalogSnapshot) -> Vec<(usize, Self)> {
+        let Some(row) = RowType::in_type(call.result) else { return Vec::new() };
+        match call.def.result {
+            RoutineType::Defined { id, is_array: _ } => {
+                let columns = catalog.columns_by_id(id).into_iter();
+                Self::with_domains(columns.map(|of| Self { ty: of.ty, domain: of.domain }))
+            }
+            _ => {
+                let outputs = call.def.outputs().zip(row.types());
+                Self::with_domains(outputs.map(|(output, ty)| Self::of(output.ty, ty, catalog)))
+            }
+        }
+    }
+
+    /// Picks the fields that have a domain, with their places.
+    pub fn with_domains(fields: impl Iterator<Item = Self>) -> Vec<(usize, Self)> {
+        fields.enumerate().filter(|(_, field)| field.domain.is_some()).collect()
+    }
 }
 
 /// An expression that is evaluated without a plan.
@@ -91,6 +112,8 @@ impl Declared {
 pub struct BoundValue {
     /// The expression.
     pub expr: Expr,
+    /// The fields of a row that have a domain, with their places.
+    pub domain_fields: Vec<(usize, Declared)>,
     /// What each of its parameters stands for.
     pub inputs: Vec<Input>,
     /// The privileges that it needs.
@@ -247,7 +270,21 @@ impl<'a> Binder<'a> {
     }
 
     fn finish_value(self, expr: Expr) -> BoundValue {
-        BoundValue { expr, needs: self.needs(), inputs: self.inputs, calls: self.calls }
+        let domain_fields = match &expr.kind {
+            Kind::Routine(call) => Declared::domain_fields(call, self.context.catalog),
+            Kind::Row => {
+                let field = |of: &Expr| Declared { ty: of.ty, domain: self.domain_use_of(of) };
+                Declared::with_domains(expr.args.iter().map(field))
+            }
+            _ => Vec::new(),
+        };
+        BoundValue {
+            expr,
+            domain_fields,
+            needs: self.needs(),
+            inputs: self.inputs,
+            calls: self.calls,
+        }
     }
 
     /// Binds a `SELECT` of one expression that needs no plan, and converts the value unless it is a

@@ -146,6 +146,8 @@ pub struct OutColumn {
     pub table_oid: u32,
     /// Which column of the table, from 1; 0 if it is none.
     pub column_no: i16,
+    /// The domain that its values are known to belong to.
+    pub domain: Option<ObjectId>,
     /// The collation of its texts.
     pub collation: CollationId,
     /// What keeps the type, if it is an anonymous row.
@@ -157,7 +159,15 @@ impl OutColumn {
     pub fn new(name: &str, ty: PgType) -> Self {
         let lease = Lease::on(ty);
         let collation = CollationId::Default;
-        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0, collation, lease }
+        Self {
+            name: name.to_owned(),
+            ty,
+            table_oid: 0,
+            column_no: 0,
+            domain: None,
+            collation,
+            lease,
+        }
     }
 }
 
