@@ -3,7 +3,7 @@
 use quorate_catalog::built_in::{self, PG_TYPE};
 use quorate_catalog::roles::On;
 use quorate_catalog::roles::grants::grant_shown;
-use quorate_catalog::{ColumnDef, ColumnId, IndexDef, ObjectId, TableDef};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ColumnId, IndexDef, ObjectId, TableDef};
 use quorate_ddl::indexes::shape::{Key, Shape};
 use quorate_ddl::print::typed_default;
 use quorate_syntax::names::column_name;
@@ -26,21 +26,27 @@ pub(super) fn modifier_of(column: &ColumnDef) -> i32 {
 }
 
 /// The column's own default. The definition also has that of its domain or its identity.
-pub(super) fn default_of<'c>(about: &About<'_>, column: &'c ColumnDef) -> Option<&'c String> {
+pub(super) fn default_of<'c>(
+    catalog: &CatalogSnapshot,
+    column: &'c ColumnDef,
+) -> Option<&'c String> {
     let default = column.default.as_ref().filter(|_| column.identity.is_none())?;
     let domain = column.domain.as_ref().filter(|domain| !domain.is_array);
-    let domain = domain.and_then(|domain| about.catalog.type_by_id(ObjectId::of_oid(domain.oid)?));
+    let domain = domain.and_then(|domain| catalog.type_by_id(ObjectId::of_oid(domain.oid)?));
     let inherited = domain.and_then(|def| base_of(def)?.default.as_ref());
     (column.recorded.has_own_default || inherited != Some(default)).then_some(&default.sql)
 }
 
 /// What `pg_attrdef` has for a column.
-pub(super) fn expression_of<'c>(about: &About<'_>, column: &'c ColumnDef) -> Option<&'c String> {
-    default_of(about, column).or(column.generated.as_ref())
+pub(crate) fn expression_of<'c>(
+    catalog: &CatalogSnapshot,
+    column: &'c ColumnDef,
+) -> Option<&'c String> {
+    default_of(catalog, column).or(column.generated.as_ref())
 }
 
 /// The oid of a default, by the place of its column. No table has 2,048 columns.
-pub(super) fn default_oid(table: &TableDef, place: usize) -> u32 {
+pub(crate) fn default_oid(table: &TableDef, place: usize) -> u32 {
     1 << 31 | table.id.oid().wrapping_mul(2048).wrapping_add(place as u32)
 }
 
@@ -100,7 +106,7 @@ fn add_columns(about: &About<'_>, out: &mut Relation, id: ObjectId, columns: &[&
             attstattarget: recorded.statistics.map_or(-1, i32::from),
             attcompression: String::from_iter(recorded.compression),
             attnotnull: !column.nullable,
-            atthasdef: expression_of(about, column).is_some(),
+            atthasdef: expression_of(about.catalog, column).is_some(),
             attidentity: column.identity.map_or("", |always| if always { "a" } else { "d" }),
             attgenerated: if column.generated.is_some() { "s" } else { "" },
             attislocal: !is_partition && (parents == 0 || !recorded.is_only_inherited),
@@ -197,7 +203,7 @@ pub(super) fn pg_attrdef(about: &About<'_>, out: &mut Relation) {
         about.views().filter(|view| view.columns.iter().any(|column| column.default.is_some()));
     for table in about.tables().cloned().chain(views.map(|view| view.as_table().into())) {
         for (place, (number, column)) in table.numbered_columns().enumerate() {
-            if let Some(sql) = expression_of(about, column) {
+            if let Some(sql) = expression_of(about.catalog, column) {
                 let oid = default_oid(&table, place);
                 let sql = typed_default(sql, column.ty);
                 out.add(row! { oid: oid, adrelid: table.id.oid(), adnum: number, adbin: &*sql });

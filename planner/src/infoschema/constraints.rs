@@ -21,22 +21,22 @@ use super::types::base_of;
 /// Where the oids of keys begin: half way between those of the checks of two tables.
 const KEY_BIT: u32 = 32;
 
-pub(super) fn key_oid(table: &TableDef, index: &IndexDef) -> u32 {
+pub(crate) fn key_oid(table: &TableDef, index: &IndexDef) -> u32 {
     table.index_oid(index) | KEY_BIT
 }
 
 /// The oid of a CHECK constraint, by its place among those of its table or domain.
-pub(super) fn check_oid(of: ObjectId, place: usize) -> u32 {
+pub(crate) fn check_oid(of: ObjectId, place: usize) -> u32 {
     (1 << 30 | of.oid().wrapping_mul(64)).wrapping_add(place as u32)
 }
 
 /// The oid of a foreign key, by its place among those of its table.
-pub(super) fn foreign_oid(table: &TableDef, place: usize) -> u32 {
+pub(crate) fn foreign_oid(table: &TableDef, place: usize) -> u32 {
     check_oid(table.id, place) | KEY_BIT
 }
 
 /// The oid of the constraint that a trigger is, by the trigger's place. These count down.
-pub(super) fn trigger_constraint_oid(table: &TableDef, place: usize) -> u32 {
+pub(crate) fn trigger_constraint_oid(table: &TableDef, place: usize) -> u32 {
     check_oid(table.id, 63).wrapping_sub(place as u32)
 }
 

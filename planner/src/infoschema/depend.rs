@@ -80,7 +80,7 @@ struct Dependencies<'a> {
 fn objects_of_part(about: &About<'_>, table: &TableDef, part: Part) -> Vec<Object> {
     let (class, oid) = match part {
         Part::Default(place) | Part::Generated(place)
-            if expression_of(about, &table.columns[place]).is_some() =>
+            if expression_of(about.catalog, &table.columns[place]).is_some() =>
         {
             ("pg_attrdef", default_oid(table, place))
         }
@@ -282,7 +282,7 @@ impl Dependencies<'_> {
         self.column_types(table.id, table.numbered_columns());
         self.triggers(table);
         for (place, column) in table.visible_columns().enumerate() {
-            let Some(sql) = expression_of(self.about, column) else { continue };
+            let Some(sql) = expression_of(self.about.catalog, column) else { continue };
             let default = Object("pg_attrdef", default_oid(table, place), 0);
             let how = if column.generated.is_some() { INTERNAL } else { AUTOMATIC };
             self.add_columns(default, table.id, vec![table.column_number(column)], how);

@@ -3,7 +3,7 @@
 //! definitions. Some views are queries (`queries`), and the session fills the `LIVE` ones.
 
 mod about;
-mod attributes;
+pub(crate) mod attributes;
 mod built_in;
 mod classes;
 pub(crate) mod comments;

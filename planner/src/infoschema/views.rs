@@ -16,7 +16,7 @@ pub(super) fn all(about: &About<'_>) -> impl Iterator<Item = ObjectId> {
 const RULE_BIT: u32 = 1 << 29;
 
 /// The oid of the rule that a view is.
-pub(super) fn rule_oid(view: ObjectId) -> u32 {
+pub(crate) fn rule_oid(view: ObjectId) -> u32 {
     view.oid() | RULE_BIT
 }
 

@@ -21,7 +21,7 @@ use crate::infoschema::lookup::Entry;
 use crate::infoschema::{System, texts};
 
 /// The kinds of objects that have a plain name: the word, the catalog and the name's column.
-const PLAIN: [(&str, &str, &str); 7] = [
+const PLAIN: [(&str, &str, &str); 8] = [
     ("schema", "pg_namespace", "nspname"),
     ("extension", "pg_extension", "extname"),
     ("role", "pg_authid", "rolname"),
@@ -29,6 +29,7 @@ const PLAIN: [(&str, &str, &str); 7] = [
     ("tablespace", "pg_tablespace", "spcname"),
     ("language", "pg_language", "lanname"),
     ("access method", "pg_am", "amname"),
+    ("publication", "pg_publication", "pubname"),
 ];
 
 /// The kinds of objects that are known within a relation: the word, the catalog and the relation's
@@ -138,6 +139,34 @@ impl Finder<'_> {
         Some(Identity { kind: kind.to_owned(), name: None, identity, arguments, ..found })
     }
 
+    fn operator(&self, entry: &Entry) -> Option<Identity> {
+        let found = self.in_schema("operator", entry, None)?;
+        let sides = ["oprleft", "oprright"].map(|side| entry.number(side));
+        let written = |ty| if ty == 0 { String::from("NONE") } else { self.full_type(ty) };
+        let signature = format!("{}({})", entry.text("name"), sides.map(written).join(","));
+        Some(Identity {
+            name: None,
+            identity: format!("{}.{signature}", identifier_sql(found.schema.as_deref()?)),
+            description: format!("operator {signature}"),
+            arguments: sides.into_iter().filter(|ty| *ty != 0).map(written).collect(),
+            ..found
+        })
+    }
+
+    fn cast(&self, entry: &Entry) -> Identity {
+        let types = ["castsource", "casttarget"].map(|side| entry.number(side));
+        let [from, to] = types.map(|ty| self.objects.ty(ty, None).unwrap_or_default());
+        let [source, target] = types.map(|ty| self.full_type(ty));
+        Identity {
+            kind: String::from("cast"),
+            identity: format!("({source} AS {target})"),
+            description: format!("cast from {from} to {to}"),
+            names: vec![source],
+            arguments: vec![target],
+            ..Identity::default()
+        }
+    }
+
     fn part(&self, kind: &str, entry: &Entry, relation: u32) -> Option<Identity> {
         let name = entry.text("name");
         let mut found = self.relation(relation, 0)?;
@@ -158,6 +187,10 @@ impl Finder<'_> {
         Ok(match class {
             "pg_class" => self.relation(oid, column),
             "pg_proc" => self.routine(&entry, oid),
+            "pg_operator" => self.operator(&entry),
+            "pg_cast" => Some(self.cast(&entry)),
+            "pg_ts_config" => self.in_schema("text search configuration", &entry, None),
+            "pg_ts_dict" => self.in_schema("text search dictionary", &entry, None),
             "pg_type" => {
                 self.in_schema("type", &entry, self.objects.ty(oid, None)).map(|found| Identity {
                     identity: self.full_type(oid),

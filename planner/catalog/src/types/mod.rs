@@ -121,7 +121,7 @@ impl DomainUse {
 }
 
 /// The oid of a type's arrays.
-fn array_oid(id: ObjectId) -> u32 {
+pub fn array_oid(id: ObjectId) -> u32 {
     ObjectId(id.0 + 1).oid()
 }
 

@@ -79,7 +79,7 @@ fn add_defined(
     add(about, out, table, &attribute);
     let shown = |sql: &String| about.shown().default(sql, column.ty);
     out.amend(row! {
-        column_default: default_of(about, column).map(shown),
+        column_default: default_of(about.catalog, column).map(shown),
         is_generated: if column.generated.is_some() { "ALWAYS" } else { "NEVER" },
         generation_expression: column.generated.as_ref().map(shown),
         is_updatable: true,
