@@ -363,3 +363,36 @@ async fn a_routine_reads_no_row_with_columns_that_were_replaced_while_it_ran() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_committed_heeds_what_others_commit_between_its_statements() {
+    let database = Database::create().await;
+    let [mine, other] = [Session::open(&database).await, Session::open(&database).await];
+    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+    mine.run(
+        "CREATE TABLE parent (id int PRIMARY KEY, v text);
+        CREATE TABLE child (id int REFERENCES parent INITIALLY DEFERRED)",
+    )
+    .await;
+
+    mine.run(&format!("{begin}; INSERT INTO child VALUES (1)")).await;
+    other.run("INSERT INTO parent VALUES (1, 'late')").await;
+    assert_eq!(mine.answer("COMMIT").await, "(0)");
+    mine.run(&format!("{begin}; DELETE FROM parent")).await;
+    other.run("DELETE FROM child").await;
+    assert_eq!(mine.answer("COMMIT").await, "(0)");
+
+    other.run("INSERT INTO parent VALUES (2, 'first')").await;
+    mine.run(&format!("{begin}; DECLARE c CURSOR FOR SELECT v FROM parent WHERE id = 2")).await;
+    mine.run("FETCH c").await;
+    other.run("DELETE FROM parent WHERE id = 2; INSERT INTO parent VALUES (2, 'second')").await;
+    assert_eq!(mine.answer("DELETE FROM parent WHERE CURRENT OF c").await, "40001");
+    mine.run("ROLLBACK").await;
+
+    other.run("SELECT lo_from_bytea(7, 'abcd')").await;
+    mine.run(&format!("{begin}; SELECT lo_open(7, 262144)")).await;
+    assert_eq!(mine.answer("SELECT loread(0, 1)").await, "\\x61 (1)");
+    other.run("SELECT lo_put(7, 0, 'XXXX')").await;
+    assert_eq!(mine.answer("SELECT loread(0, 1)").await, "40001");
+    mine.run("ROLLBACK").await;
+}
