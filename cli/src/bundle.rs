@@ -61,7 +61,8 @@ const OF_CLUSTER: [(&str, &str); 10] = [
     ),
     (
         "sessions",
-        "SELECT pid, datname, state, wait_event, xact_start, query_start FROM pg_stat_activity",
+        "SET quorate.partial_reports = on;
+        SELECT pid, datname, state, wait_event, xact_start, query_start FROM pg_stat_activity",
     ),
     (
         "locks",

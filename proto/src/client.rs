@@ -176,7 +176,7 @@ impl RemoteNode {
         });
         let node = self.addr.clone();
         match reply.error {
-            Some(_) => CallError::Unreachable { node, why: String::from("another node is there") },
+            Some(_) => CallError::Gone { node, why: String::from("another node is there") },
             None => CallError::Broken { node },
         }
     }
@@ -184,7 +184,7 @@ impl RemoteNode {
     /// A tonic channel to `host:port`, connected.
     ///
     /// # Errors
-    /// [`CallError::Unreachable`].
+    /// [`CallError::Unreachable`], [`CallError::Gone`].
     pub async fn connect(addr: &str) -> Result<Channel, CallError> {
         Self::connect_in(addr, OneTask::start()).await
     }
@@ -223,7 +223,11 @@ impl RemoteNode {
             .await
             .map_err(|e| {
                 let source = std::error::Error::source(&e).map(ToString::to_string);
-                unreachable(source.unwrap_or_else(|| e.to_string()))
+                let why = source.unwrap_or_else(|| e.to_string());
+                match is_refused(&e) {
+                    true => CallError::Gone { node: addr.to_string(), why },
+                    false => unreachable(why),
+                }
             })
     }
 
@@ -282,6 +286,12 @@ impl RemoteNode {
         }));
         link
     }
+}
+
+/// Whether a connection has failed because nothing listens at its address.
+fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
+    let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+    kind == Some(io::ErrorKind::ConnectionRefused) || error.source().is_some_and(is_refused)
 }
 
 async fn link_to(addr: String) -> io::Result<TokioIo<tls::Link>> {

@@ -13,6 +13,14 @@ pub enum CallError {
         /// The error of the connection attempt.
         why: String,
     },
+    /// Nothing was sent, because the node has no process at its address.
+    #[error("node {node} cannot be reached: {why}")]
+    Gone {
+        /// The node's address or id.
+        node: String,
+        /// What shows that.
+        why: String,
+    },
     /// The call was sent, and the connection broke before the reply.
     #[error("connection to node {node} broke before it answered")]
     Broken {
@@ -32,7 +40,7 @@ pub enum CallError {
 impl CallError {
     /// Nothing reached the node, so nothing was done.
     pub fn unsent(&self) -> bool {
-        matches!(self, Self::Unreachable { .. })
+        matches!(self, Self::Unreachable { .. } | Self::Gone { .. })
     }
 }
 

@@ -22,12 +22,13 @@ use crate::Console;
 use crate::statements::Statement;
 
 /// The settings that the page relies on, whatever the role's are.
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 6] = [
     ("application_name", "quorate console"),
     ("search_path", "pg_catalog"),
     ("DateStyle", "ISO"),
     ("TimeZone", "UTC"),
     ("statement_timeout", "30s"),
+    ("quorate.partial_reports", "on"),
 ];
 
 /// An error as the page shows it.

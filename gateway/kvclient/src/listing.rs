@@ -47,12 +47,10 @@ impl Silent {
 }
 
 impl KvClient {
-    /// The row and table locks of all nodes that answer.
-    pub async fn list_locks(&self) -> Vec<pb::RowLock> {
-        let ask = |node| self.ask_for_locks(node, false, LOCK_LIST_TIMEOUT);
-        let nodes = self.sender().connector().nodes();
-        let lists = futures::future::join_all(nodes.into_iter().map(ask)).await;
-        lists.into_iter().flatten().flatten().chain(self.table_locks.list(false)).collect()
+    /// The request for a node's locks. This gateway lists its own table locks itself.
+    pub fn lock_request(&self, node: NodeId, waiting_only: bool) -> pb::ListLocksRequest {
+        let without_tables = self.sender().connector().this_node() == Some(node);
+        pb::ListLocksRequest { waiting_only, limit: LISTED_MAX, without_tables, condensed: false }
     }
 
     /// The waits on all nodes that answer promptly.
@@ -67,7 +65,7 @@ impl KvClient {
         let silent = &self.lock_owners.silent;
         let limit =
             if silent.is(node) { LOCK_LIST_TIMEOUT_UNRESPONSIVE } else { LOCK_LIST_TIMEOUT };
-        let answer = self.ask_for_locks(node, true, limit).await;
+        let answer = self.ask_for_waits(node, limit).await;
         if answer.is_none() {
             silent.note(node);
             self.probe(node);
@@ -82,20 +80,13 @@ impl KvClient {
         }
         let kv = self.clone();
         runtime::spawn_if_running(async move {
-            let answer = kv.ask_for_locks(node, true, LOCK_LIST_TIMEOUT).await;
+            let answer = kv.ask_for_waits(node, LOCK_LIST_TIMEOUT).await;
             kv.lock_owners.silent.ended(node, answer.is_some());
         });
     }
 
-    async fn ask_for_locks(
-        &self,
-        node: NodeId,
-        waiting_only: bool,
-        limit: Duration,
-    ) -> Option<Vec<pb::RowLock>> {
-        let without_tables = self.sender().connector().this_node() == Some(node);
-        let request = pb::ListLocksRequest { waiting_only, limit: LISTED_MAX, without_tables };
-        let request = node_request::Body::ListLocks(request);
+    async fn ask_for_waits(&self, node: NodeId, limit: Duration) -> Option<Vec<pb::RowLock>> {
+        let request = node_request::Body::ListLocks(self.lock_request(node, true));
         let call = self.sender().call(node, Vec::new(), Some(request), limit);
         // Connecting has its own timeout, so the whole call is bounded here.
         match runtime::within(limit, call).await?.ok()?.node?.body? {
@@ -139,7 +130,8 @@ mod tests {
                 goes_on.await;
             }
             let locks = vec![pb::RowLock { age_ms: node.0, ..pb::RowLock::default() }];
-            let body = node_response::Body::ListLocks(pb::ListLocksResponse { locks });
+            let body =
+                node_response::Body::ListLocks(pb::ListLocksResponse { locks, is_cut: false });
             let node = Some(pb::NodeResponse { body: Some(body) });
             Ok(pb::Reply { clock: call.clock, node, ..pb::Reply::default() })
         }

@@ -70,6 +70,10 @@ pub const RELOCATE_TIMEOUT: Duration = Duration::from_secs(300);
 pub const RANGE_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may take to report its release.
 pub const BRIEF_STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a roll call asks a node again.
+pub const ROLL_CALL_RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How often a roll call looks whether a silent node is fenced off.
+pub const ROLL_CALL_FENCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a manual split or unsplit of one range may take.
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to list its jobs.

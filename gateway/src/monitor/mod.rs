@@ -1,7 +1,7 @@
 //! What operators can observe: [`http`] serves health and [`metrics`], [`activity`] and
 //! [`statements`] back `pg_stat_activity` and `pg_stat_statements`, and [`audit`] writes the audit
 //! log. [`cancel`] registers the sessions, and [`sessions`] lists and interrupts those of all
-//! nodes, with their locks. [`samples`] backs `SHOW HOT RANGES`, and [`rates`] `SHOW RATES`;
+//! nodes, with their `locks`. [`samples`] backs `SHOW HOT RANGES`, and [`rates`] `SHOW RATES`;
 //! `neighbours` keeps those of other nodes.
 
 pub mod activity;
@@ -9,6 +9,7 @@ pub mod audit;
 pub mod cancel;
 pub mod http;
 pub mod latencies;
+pub(crate) mod locks;
 pub mod metrics;
 mod neighbours;
 mod process;

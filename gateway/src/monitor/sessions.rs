@@ -14,27 +14,30 @@ use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::databases::MAIN;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
-use quorate_planner::error::SqlResult;
+use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::TableMode;
 use quorate_planner::row::table_spans::table_spans;
 use quorate_planner::rows::statistics::usage::Usage;
 use quorate_planner::session::activity::{
     ActivityAccess, ActivityRow, IndexProgress, StatementRow,
 };
+use quorate_planner::session::coverage::{Coverage, Listing};
 use quorate_planner::session::locks::{Holder, LockRow, Locked};
 use quorate_planner::session::prepared::PreparedRow;
 use quorate_proto::NodeId;
 use quorate_proto::pb::sessions_request::Signal;
 use quorate_proto::pb::{self, LockMode, node_request, node_response};
 use quorate_services::cluster::Cluster;
+use quorate_services::cluster::roll_call::RollCall;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_txn::keys::{advisory_lock, table_and_index};
 
 use super::cancel::{CancelRegistry, is_pid_of};
+use super::locks::{Detail, list_locks};
 use super::neighbours::{Neighbours, second_of};
 use super::rates::Rates;
-use crate::config::SESSION_LIST_TIMEOUT;
+use crate::config::{SESSION_LIST_PATIENCE, SESSION_LIST_TIMEOUT};
 
 /// The most bytes of a statement that are sent to another node.
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -109,6 +112,13 @@ fn shown(catalog: &CatalogSnapshot, lock: &pb::RowLock) -> Option<(Locked, &'sta
 
 fn session_of(lock: &pb::RowLock) -> u64 {
     lock.owner.as_ref().map_or(0, |owner| owner.session)
+}
+
+fn patience(coverage: Coverage) -> Duration {
+    match coverage {
+        Coverage::Whole => SESSION_LIST_PATIENCE,
+        Coverage::Answering => SESSION_LIST_TIMEOUT,
+    }
 }
 
 /// The sessions of the cluster.
@@ -291,30 +301,64 @@ impl ClusterSessions {
     }
 
     /// The sessions that a request names on all nodes, by process id.
-    async fn ask(&self, pid: Option<i32>, signal: Signal) -> Vec<ActivityRow> {
-        let request = pb::SessionsRequest { pid, signal: signal.into(), ..Default::default() };
-        let answers = self.ask_others(request).await;
-        let mut all = self.ask_here(&request);
-        all.extend(answers.into_iter().flat_map(|answer| answer.sessions).map(from_pb));
-        all.sort_by_key(|row| row.pid);
+    async fn ask(&self, request: pb::SessionsRequest, patience: Duration) -> Listing<ActivityRow> {
+        let to = |node| (node, node_request::Body::Sessions(request));
+        let requests = self.others_for(&request).into_iter().map(to).collect();
+        let call = RollCall::take(&self.kv, requests, patience).await;
+        let mut all = Listing { rows: self.ask_here(&request), gap: call.gap() };
+        for answer in call.answers {
+            if let node_response::Body::Sessions(answer) = answer {
+                all.rows.extend(answer.sessions.into_iter().map(from_pb));
+            }
+        }
+        all.rows.sort_by_key(|row| row.pid);
         all
     }
 
-    /// The answers of the other nodes that a request concerns.
-    async fn ask_others(&self, request: pb::SessionsRequest) -> Vec<pb::SessionsResponse> {
-        let (sender, pid) = (self.kv.sender(), request.pid);
-        let ask_there = |node| self.ask_node(node, request);
-        let may_have_it = |node: &NodeId| {
-            Some(*node) != sender.connector().this_node()
-                && pid.is_none_or(|pid| is_pid_of(pid, *node))
-        };
-        let others: Vec<NodeId> =
-            sender.connector().nodes().into_iter().filter(may_have_it).collect();
-        join_all(others.into_iter().map(ask_there)).await.into_iter().flatten().collect()
+    /// Sends a session a signal, and returns it if it exists.
+    async fn signal(&self, pid: i32, signal: Signal) -> SqlResult<Option<ActivityRow>> {
+        let request =
+            pb::SessionsRequest { pid: Some(pid), signal: signal.into(), ..Default::default() };
+        let Listing { mut rows, gap } = self.ask(request, SESSION_LIST_PATIENCE).await;
+        match gap {
+            Some(gap) => Err(gap.with_hint("Try again, or stop the node.")),
+            None => Ok(rows.pop()),
+        }
     }
 
-    async fn with_waits(&self) -> Vec<ActivityRow> {
-        let (mut all, waits) = futures::join!(self.ask(None, Signal::None), self.kv.list_waits());
+    /// The other nodes that a request concerns.
+    fn others_for(&self, request: &pb::SessionsRequest) -> Vec<NodeId> {
+        let connector = self.cluster.connector();
+        let may_have_it = |node: &NodeId| {
+            Some(*node) != connector.this_node()
+                && request.pid.is_none_or(|pid| is_pid_of(pid, *node))
+        };
+        connector.nodes().into_iter().filter(may_have_it).collect()
+    }
+
+    /// The answers of those among them that answer in time.
+    async fn ask_others(&self, request: pb::SessionsRequest) -> Vec<pb::SessionsResponse> {
+        let asked = self.others_for(&request).into_iter().map(|node| self.ask_node(node, request));
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// The sessions and their locks or waits.
+    async fn with_locks(
+        &self,
+        detail: Detail,
+        coverage: Coverage,
+    ) -> (Listing<ActivityRow>, Vec<pb::RowLock>) {
+        let patience = patience(coverage);
+        let (mut sessions, locks) = futures::join!(
+            self.ask(pb::SessionsRequest::default(), patience),
+            list_locks(&self.kv, detail, patience)
+        );
+        sessions.gap = sessions.gap.or(locks.gap);
+        (sessions, locks.rows)
+    }
+
+    async fn with_waits(&self, coverage: Coverage) -> Listing<ActivityRow> {
+        let (mut all, waits) = self.with_locks(Detail::Waits, coverage).await;
         let catalog = self.catalog.current();
         let event = |lock: &pb::RowLock| match shown(&catalog, lock) {
             Some((Locked::Advisory(_), _)) => "advisory",
@@ -324,17 +368,18 @@ impl ClusterSessions {
         };
         let events: BTreeMap<_, _> =
             waits.iter().map(|lock| (session_of(lock), event(lock))).collect();
-        all.iter_mut().for_each(|row| row.awaited_lock = events.get(&row.lock_session).copied());
+        for row in &mut all.rows {
+            row.awaited_lock = events.get(&row.lock_session).copied();
+        }
         all
     }
 
-    async fn all_locks(&self) -> Vec<LockRow> {
+    async fn all_locks(&self, coverage: Coverage) -> Listing<LockRow> {
         // A session must not see the locks that it has given up.
         self.kv.releases.done().await;
-        let (sessions, mut locks, prepared) = futures::join!(
-            self.ask(None, Signal::None),
-            self.kv.list_locks(),
-            self.prepared_if_available()
+        let ((Listing { rows: sessions, gap }, mut locks), prepared) = futures::join!(
+            self.with_locks(Detail::Tables, coverage),
+            self.prepared_within(patience(coverage))
         );
         // A table lock is shown once, and as awaited until all gateways have granted it.
         locks.sort_by_key(|lock| lock.granted);
@@ -368,7 +413,7 @@ impl ClusterSessions {
         let mut rows = Vec::from_iter(locks.iter().filter_map(row));
         let first = catalog.of(&None);
         let databases = first.all_databases(MAIN);
-        for prepared in prepared {
+        for prepared in prepared.rows {
             let database = databases.iter().find(|(id, _)| *id == prepared.database);
             rows.extend(prepared.tables.iter().map(|(table, mode)| LockRow {
                 holder: Holder::Prepared(prepared.xid()),
@@ -378,7 +423,7 @@ impl ClusterSessions {
                 waits_since: None,
             }));
         }
-        rows
+        Listing { rows, gap: gap.or(prepared.gap) }
     }
 
     /// The prepared transactions for the metrics; `None` if they cannot be listed.
@@ -388,35 +433,43 @@ impl ClusterSessions {
         if let Some((_, list)) = known.filter(|(at, _)| now < *at + PREPARED_LIST_INTERVAL) {
             return Some(list);
         }
-        let list = self.prepared_in_time().await?;
+        let Listing { rows: list, gap: None } = self.prepared_within(SESSION_LIST_TIMEOUT).await
+        else {
+            return None;
+        };
         *self.scraped.lock() = Some((now, list.clone()));
         Some(list)
     }
 
-    async fn prepared_in_time(&self) -> Option<Vec<Prepared>> {
-        runtime::within(SESSION_LIST_TIMEOUT, self.cluster.prepared_transactions()).await?.ok()
+    async fn prepared_within(&self, limit: Duration) -> Listing<Prepared> {
+        let late = "the range of the prepared transactions does not answer";
+        let listed = runtime::within(limit, self.cluster.prepared_transactions()).await;
+        match listed.unwrap_or_else(|| Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, late))) {
+            Ok(rows) => Listing { rows, gap: None },
+            Err(error) => Listing { rows: Vec::new(), gap: Some(error) },
+        }
     }
 
     /// The prepared transactions for a report, which does not wait for a range that is down.
     pub(crate) async fn prepared_if_available(&self) -> Vec<Prepared> {
-        self.prepared_in_time().await.unwrap_or_default()
+        self.prepared_within(SESSION_LIST_TIMEOUT).await.rows
     }
 
-    async fn blockers(&self, pid: i32) -> Vec<i32> {
-        let waits = self.kv.list_waits().await;
+    async fn blockers(&self, pid: i32, coverage: Coverage) -> Listing<i32> {
+        let Listing { rows: waits, gap } =
+            list_locks(&self.kv, Detail::Waits, patience(coverage)).await;
         if waits.is_empty() {
-            return Vec::new();
+            return Listing { rows: Vec::new(), gap };
         }
-        let sessions = self.ask(None, Signal::None).await;
+        let sessions = self.ask(pb::SessionsRequest::default(), patience(coverage)).await;
+        let gap = sessions.gap.or(gap);
+        let sessions = sessions.rows;
         let waiter = sessions.iter().find(|row| row.pid == pid).map(|row| row.lock_session);
         let waits = waits.iter().filter(|lock| Some(session_of(lock)) == waiter);
         let blockers: BTreeSet<u64> =
             waits.flat_map(|lock| &lock.blockers).map(|owner| owner.session).collect();
-        sessions
-            .iter()
-            .filter(|row| blockers.contains(&row.lock_session))
-            .map(|row| row.pid)
-            .collect()
+        let blocking = sessions.iter().filter(|row| blockers.contains(&row.lock_session));
+        Listing { rows: blocking.map(|row| row.pid).collect(), gap }
     }
 }
 
@@ -446,21 +499,21 @@ impl ActivityAccess for ClusterSessions {
         self.jobs.index_builds()
     }
 
-    fn all(&self) -> BoxFuture<'_, Vec<ActivityRow>> {
-        Box::pin(self.with_waits())
+    fn all(&self, coverage: Coverage) -> BoxFuture<'_, Listing<ActivityRow>> {
+        Box::pin(self.with_waits(coverage))
     }
 
-    fn user_of(&self, pid: i32) -> BoxFuture<'_, Option<String>> {
-        Box::pin(async move { self.ask(Some(pid), Signal::None).await.pop().map(|row| row.user) })
+    fn user_of(&self, pid: i32) -> BoxFuture<'_, SqlResult<Option<String>>> {
+        Box::pin(async move { Ok(self.signal(pid, Signal::None).await?.map(|row| row.user)) })
     }
 
-    fn interrupt(&self, pid: i32, terminates: bool) -> BoxFuture<'_, bool> {
+    fn interrupt(&self, pid: i32, terminates: bool) -> BoxFuture<'_, SqlResult<bool>> {
         let signal = if terminates { Signal::Terminate } else { Signal::Cancel };
-        Box::pin(async move { !self.ask(Some(pid), signal).await.is_empty() })
+        Box::pin(async move { Ok(self.signal(pid, signal).await?.is_some()) })
     }
 
-    fn locks(&self) -> BoxFuture<'_, Vec<LockRow>> {
-        Box::pin(self.all_locks())
+    fn locks(&self, coverage: Coverage) -> BoxFuture<'_, Listing<LockRow>> {
+        Box::pin(self.all_locks(coverage))
     }
 
     fn prepared(&self) -> BoxFuture<'_, SqlResult<Vec<PreparedRow>>> {
@@ -476,8 +529,8 @@ impl ActivityAccess for ClusterSessions {
         })
     }
 
-    fn blockers_of(&self, pid: i32) -> BoxFuture<'_, Vec<i32>> {
-        Box::pin(self.blockers(pid))
+    fn blockers_of(&self, pid: i32, coverage: Coverage) -> BoxFuture<'_, Listing<i32>> {
+        Box::pin(self.blockers(pid, coverage))
     }
 
     fn statements(&self) -> Vec<StatementRow> {

@@ -19,6 +19,7 @@ use quorate_types::notice::Notice;
 use quorate_types::text::from_text;
 use quorate_types::{PgType, Simple};
 
+use super::coverage::{Coverage, Listing};
 use super::locks::LockRow;
 use super::{Rows, SessionValues, oid, rows, text};
 
@@ -126,7 +127,8 @@ pub trait AuditAccess: fmt::Debug + Send + Sync {
     fn audit_statement(&self, role: &str, time_us: i64);
 }
 
-/// The sessions of the cluster, as one of them sees them. A node that does not answer is left out.
+/// The sessions of the cluster, as one of them sees them. A node whose process has ended, or that
+/// is fenced off, has none.
 pub trait ActivityAccess: fmt::Debug + Send + Sync {
     /// The sessions of this node.
     fn local(&self) -> Vec<ActivityRow>;
@@ -135,22 +137,22 @@ pub trait ActivityAccess: fmt::Debug + Send + Sync {
     fn index_builds(&self) -> Vec<IndexProgress>;
 
     /// All sessions, with their waits.
-    fn all(&self) -> BoxFuture<'_, Vec<ActivityRow>>;
+    fn all(&self, coverage: Coverage) -> BoxFuture<'_, Listing<ActivityRow>>;
 
     /// The user of a session.
-    fn user_of(&self, pid: i32) -> BoxFuture<'_, Option<String>>;
+    fn user_of(&self, pid: i32) -> BoxFuture<'_, SqlResult<Option<String>>>;
 
     /// Cancels a session's statement, or ends the session. Returns whether the session exists.
-    fn interrupt(&self, pid: i32, terminates: bool) -> BoxFuture<'_, bool>;
+    fn interrupt(&self, pid: i32, terminates: bool) -> BoxFuture<'_, SqlResult<bool>>;
 
     /// The locks of all sessions.
-    fn locks(&self) -> BoxFuture<'_, Vec<LockRow>>;
+    fn locks(&self, coverage: Coverage) -> BoxFuture<'_, Listing<LockRow>>;
 
     /// The prepared transactions of all databases.
     fn prepared(&self) -> BoxFuture<'_, SqlResult<Vec<super::prepared::PreparedRow>>>;
 
     /// The sessions that a session waits for.
-    fn blockers_of(&self, pid: i32) -> BoxFuture<'_, Vec<i32>>;
+    fn blockers_of(&self, pid: i32, coverage: Coverage) -> BoxFuture<'_, Listing<i32>>;
 
     /// What the statements of all nodes have done with tables.
     fn table_usage(&self) -> BoxFuture<'_, Usage>;
@@ -231,13 +233,14 @@ pub(super) fn is_shown(session: &SessionValues, user: &str) -> bool {
 const HIDDEN: &str = "<insufficient privilege>";
 
 /// The rows of `pg_stat_activity`.
-pub(super) async fn sessions(session: &SessionValues, table: &SystemTable) -> Rows {
-    let Some(access) = &session.activity else { return Rows::new() };
-    let mut all = access.all().await;
+pub(super) async fn sessions(session: &SessionValues, table: &SystemTable) -> SqlResult<Rows> {
+    let Some(access) = &session.activity else { return Ok(Rows::new()) };
+    let coverage = Coverage::of(session);
+    let mut all = coverage.accept(access.all(coverage).await, session.notices.as_deref())?;
     for row in all.iter_mut().filter(|row| !is_shown(session, &row.user)) {
         (row.text, row.address) = (Arc::from(HIDDEN), None);
     }
-    rows(&all, table, |row, column| match column {
+    Ok(rows(&all, table, |row, column| match column {
         "backend_start" | "xact_start" | "query_start" | "state_change" | "state"
         | "wait_event_type" | "wait_event"
             if !is_shown(session, &row.user) =>
@@ -246,7 +249,7 @@ pub(super) async fn sessions(session: &SessionValues, table: &SystemTable) -> Ro
         }
         "usesysid" | "datid" => oid_of(session, &row.user, &row.database, column),
         _ => value(row, column),
-    })
+    }))
 }
 
 /// The rows of `pg_stat_progress_copy`.
@@ -362,7 +365,7 @@ pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) ->
     let role_name = session.context.user.clone();
     let time_us = session.statement_time_us;
     Ok(Reply::Later(Box::pin(async move {
-        let user = access.user_of(pid).await;
+        let user = access.user_of(pid).await?;
         if user.as_ref().is_some_and(|user| !is_for(&catalog, role, user)) {
             let message = "must be a member of the role whose process is being terminated or \
                            whose query is being canceled";
@@ -372,7 +375,7 @@ pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) ->
         if let Some(audit) = audit.filter(|_| user.is_some()) {
             audit.audit_statement(&role_name, time_us);
         }
-        let exists = user.is_some() && access.interrupt(pid, terminates).await;
+        let exists = user.is_some() && access.interrupt(pid, terminates).await?;
         if let Some(notices) = notices.filter(|_| !exists) {
             let message = format!("PID {pid} is not a PostgreSQL backend process");
             notices.raise(Notice::warning(SqlState::WARNING, message));
@@ -385,8 +388,11 @@ pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) ->
 pub(super) fn blocking_pids(session: &SessionValues, pid: &Datum<'_>) -> SqlResult<Reply> {
     let access = access_of(session)?;
     let pid = pid.int()? as i32;
+    let coverage = Coverage::of(session);
+    let notices = session.notices.clone();
     Ok(Reply::Later(Box::pin(async move {
-        let pids = access.blockers_of(pid).await.into_iter().map(|pid| Datum::Int(pid.into()));
+        let pids = coverage.accept(access.blockers_of(pid, coverage).await, notices.as_deref())?;
+        let pids = pids.into_iter().map(|pid| Datum::Int(pid.into()));
         Ok(PgArray::of(pids.collect()).to_bytes(PgType::Int4)?.into())
     })))
 }

@@ -4,9 +4,11 @@ use quorate_bind::tree::SystemTable;
 use quorate_catalog::ObjectId;
 use quorate_catalog::store::impact::is_object;
 use quorate_functions::advisory::AdvisoryKey;
+use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
 use super::activity::oid_of;
+use super::coverage::Coverage;
 use super::{Rows, SessionValues, oid, rows, text};
 
 /// What a lock is on.
@@ -55,9 +57,11 @@ fn numbers(key: AdvisoryKey) -> [u32; 3] {
 }
 
 /// The rows of `pg_locks`. Every role sees all of them, as in PostgreSQL.
-pub(super) async fn all(session: &SessionValues, table: &SystemTable) -> Rows {
-    let Some(access) = session.activity.clone() else { return Rows::new() };
-    rows(&access.locks().await, table, |row, column| match (column, row.on) {
+pub(super) async fn all(session: &SessionValues, table: &SystemTable) -> SqlResult<Rows> {
+    let Some(access) = session.activity.clone() else { return Ok(Rows::new()) };
+    let coverage = Coverage::of(session);
+    let locks = coverage.accept(access.locks(coverage).await, session.notices.as_deref())?;
+    Ok(rows(&locks, table, |row, column| match (column, row.on) {
         ("locktype", Locked::Relation(_)) => text("relation"),
         ("locktype", Locked::Object(_)) => text("object"),
         ("objid", Locked::Object(id)) => oid(is_object(id).then(|| id.oid())),
@@ -78,5 +82,5 @@ pub(super) async fn all(session: &SessionValues, table: &SystemTable) -> Rows {
         ("fastpath", _) => Datum::Bool(false),
         ("waitstart", _) => row.waits_since.map_or(Datum::Null, Datum::Int),
         _ => Datum::Null,
-    })
+    }))
 }

@@ -13,6 +13,7 @@ pub mod advisory;
 mod built_in;
 mod column_rights;
 pub mod context;
+pub mod coverage;
 pub mod events;
 pub mod guest;
 pub mod host;
@@ -432,9 +433,9 @@ impl Session for SessionValues {
                 "pg_stat_subscription" | "pg_stat_subscription_stats" => {
                     subscriptions::workers(session, table).await?
                 }
-                "pg_locks" => locks::all(session, table).await,
+                "pg_locks" => locks::all(session, table).await?,
                 "pg_prepared_xacts" => prepared::all(session, table).await?,
-                "pg_stat_activity" => activity::sessions(session, table).await,
+                "pg_stat_activity" => activity::sessions(session, table).await?,
                 "pg_stat_progress_copy" => activity::copies(session, table),
                 "pg_stat_progress_create_index" => activity::index_builds(session, table),
                 "pg_stat_statements" => activity::statements(session, table),

@@ -15,6 +15,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
 
+use super::coverage::Coverage;
 use super::{Rows, SessionValues, oid, oid_of, rows, text};
 use crate::infoschema::texts;
 
@@ -48,7 +49,7 @@ async fn summed_usage(session: &SessionValues) -> Usage {
 pub(super) async fn databases(session: &SessionValues, view: &SystemTable) -> Rows {
     let sums = summed_usage(session).await;
     let sessions = match &session.activity {
-        Some(access) => access.all().await,
+        Some(access) => access.all(Coverage::Answering).await.rows,
         None => Vec::new(),
     };
     let all = session.names().0.all_databases(&session.database);

@@ -34,6 +34,7 @@ mod formats;
 mod grace;
 pub mod identity;
 mod leads;
+mod lock_list;
 mod maintenance;
 mod membership;
 mod merges;

@@ -23,9 +23,7 @@ use quorate_txn::clock::NodeClock;
 use tokio::time::Instant;
 
 use super::config::FEW_RANGES;
-use super::config::{
-    LISTED_LOCKS_BYTES_MAX, LISTED_LOCKS_MAX, LIVE_FOR, OWN_CALLS_LIVE, RELAYED_TO, Storage,
-};
+use super::config::{LIVE_FOR, OWN_CALLS_LIVE, RELAYED_TO, Storage};
 use super::{Node, runtime};
 use crate::disk::{FolderSpace, FreeSpace as _};
 use crate::range::config::{CALL_TIMEOUT_DEFAULT, CALL_TIMEOUT_MAX};
@@ -322,7 +320,7 @@ impl Node {
             Some(Ask::Recovery(request)) => self.recover(request).await.map(Answer::Recovery),
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
             Some(Ask::AdvisoryLocks(_)) => Ok(Answer::AdvisoryLocks(self.advisory_locks())),
-            Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
+            Some(Ask::ListLocks(request)) => Ok(Answer::ListLocks(self.list_locks(request))),
             Some(Ask::WriteFormat(request)) => {
                 let written = self.write_format(request.format).await;
                 written.map(|()| Answer::WriteFormat(pb::WriteFormatResponse {}))
@@ -405,30 +403,6 @@ impl Node {
         self.ranges.split_locks.keep(&owners, self.ranges.clock.monotonic());
         self.ranges.replicas().iter().for_each(|replica| replica.keep_locks(&owners, sweeps));
         Answer::KeepLocks(pb::KeepLocksResponse {})
-    }
-
-    fn list_locks(&self, request: pb::ListLocksRequest) -> Answer {
-        let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(LISTED_LOCKS_MAX);
-        let gateway = self.gateway.get().filter(|_| !request.without_tables);
-        let mut locks =
-            gateway.map(|gateway| gateway.table_locks(request.waiting_only)).unwrap_or_default();
-        locks.truncate(limit / 2);
-        let mut bytes: usize = locks.iter().map(|lock| lock.encoded_len()).sum();
-        for replica in self.led() {
-            let left = u32::try_from(limit - locks.len()).unwrap_or(u32::MAX);
-            for lock in replica.list_locks(pb::ListLocksRequest { limit: left, ..request }) {
-                // Keys may be long, and what does not fit into a message breaks the connection.
-                bytes += lock.encoded_len();
-                if bytes > LISTED_LOCKS_BYTES_MAX {
-                    return Answer::ListLocks(pb::ListLocksResponse { locks });
-                }
-                locks.push(lock);
-            }
-            if locks.len() >= limit {
-                break;
-            }
-        }
-        Answer::ListLocks(pb::ListLocksResponse { locks })
     }
 
     /// Returns when no transaction of this node that uses an older catalog can commit any more:

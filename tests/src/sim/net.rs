@@ -689,7 +689,7 @@ impl NodeService for Caller {
                 runtime::pause(after).await;
                 let node = format!("m{}", self.to);
                 Err(match unsent {
-                    true => CallError::Unreachable { node, why: String::from("nobody listens") },
+                    true => CallError::Gone { node, why: String::from("nobody listens") },
                     false => CallError::Broken { node },
                 })
             }

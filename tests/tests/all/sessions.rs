@@ -2,8 +2,14 @@
 
 use std::future::poll_fn;
 
+use futures::future::join_all;
 use quorate_tests::bank::{self, sqlstate};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
+use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
+
+use crate::groups::{PATIENCE, refusal, text};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_ends_with_its_temporary_schema() {
@@ -221,4 +227,50 @@ async fn who_listens_hears_commits_of_all_nodes_in_their_order() {
     assert_eq!(all.len(), 5, "{all:?}");
     let long = format!("SELECT pg_notify('jobs', '{}')", "x".repeat(8_000));
     assert_eq!(sqlstate(&there.batch_execute(&long).await.expect_err("too long")), "22023");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_report_leaves_out_a_running_node_unasked() {
+    let _permit = permit::light().await;
+    let mut cluster = Cluster::three().await;
+    let connect = async |node| bank::connect(&cluster.url(node)).await.expect("it answers");
+    let (watcher, worker) = (connect(0).await, connect(2).await);
+    let pid = text(&worker, "SELECT pg_backend_pid()").await;
+    text(&watcher, "CREATE TABLE many AS SELECT generate_series(1, 11000) n").await;
+    text(&watcher, "CREATE TABLE one AS SELECT 1 n").await;
+
+    // Row locks do not crowd others out of `pg_locks`.
+    text(&worker, "BEGIN; SELECT FROM many FOR UPDATE; SELECT FROM one FOR UPDATE").await;
+    let locked = format!(
+        "SELECT count(DISTINCT relation) FROM pg_locks
+        WHERE pid = {pid} AND mode = 'RowExclusiveLock'"
+    );
+    assert_eq!(text(&watcher, &locked).await, "2");
+    text(&worker, "COMMIT").await;
+
+    let seen = format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}");
+    let reports = [
+        seen.clone(),
+        String::from("TABLE pg_locks"),
+        format!("SELECT pg_blocking_pids({pid})"),
+        format!("SELECT pg_cancel_backend({pid})"),
+    ];
+    let clients = join_all(reports.iter().map(|_| connect(0))).await;
+    let operator = connect(0).await;
+    cluster.freeze(2);
+    let refusals = join_all(clients.iter().zip(&reports).map(|(client, sql)| refusal(client, sql)));
+    let partial = format!("SET quorate.partial_reports = on; {seen}");
+    let (refusals, partial, _) =
+        tokio::join!(refusals, text(&operator, &partial), text(&watcher, "SHOW LOCKS"));
+    assert_eq!(refusals, ["57P03"; 4]);
+    assert_eq!(partial, "0");
+    wait_until_async("the node is fenced off", PATIENCE, async || {
+        watcher.batch_execute(&seen).await.is_ok()
+    })
+    .await;
+
+    // Without a majority, no fence is known.
+    cluster.kill(1);
+    cluster.kill(2);
+    assert_eq!(text(&watcher, &seen).await, "0");
 }

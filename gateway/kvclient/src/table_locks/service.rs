@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
+use quorate_proto::NodeId;
 use quorate_proto::pb::{self, TableLockWait};
 use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_txn::clock::NodeClock;
@@ -148,6 +149,12 @@ impl LockService {
     /// Grants no lock that excludes writers for a while, because the node has restarted.
     pub fn wait_for_earlier_commits(&self, time: Duration) {
         self.state.lock().settled_from = self.clock.monotonic() + time;
+    }
+
+    /// Whether a node's gateway is known to be fenced off, or to have left the cluster.
+    pub async fn is_fenced_off(&self, node: NodeId) -> bool {
+        let Some(host) = self.host() else { return false };
+        host.grantors().await.is_ok_and(|grantors| !grantors.members.contains(&node))
     }
 
     /// Keeps the sessions that have locks now from committing: while this gateway was fenced off,

@@ -373,7 +373,7 @@ impl FakeNode {
                     }
                 };
                 let locks = ranges.iter().flat_map(of).collect();
-                node_response::Body::ListLocks(pb::ListLocksResponse { locks })
+                node_response::Body::ListLocks(pb::ListLocksResponse { locks, is_cut: false })
             }
             node_request::Body::Join(_)
             | node_request::Body::Standing(_)

@@ -5,6 +5,7 @@ pub mod events;
 mod features;
 pub mod hearsay;
 pub mod placement;
+pub mod roll_call;
 mod sizes;
 mod splits;
 

@@ -9,10 +9,12 @@ use quorate_planner::parse::reports;
 use quorate_proto::pb;
 
 use super::Admin;
+use crate::config::SESSION_LIST_PATIENCE;
 use crate::executor::outcome::Outcome;
 use crate::executor::rows::{RowSource, text_columns, typed_columns};
 use crate::executor::settings::spelled;
 use crate::executor::{OutColumn, timeline};
+use crate::monitor::locks::{Detail, list_locks};
 
 /// The name of `SHOW LOCKS`.
 const LOCKS: &str = "locks";
@@ -65,7 +67,11 @@ impl Admin<'_> {
         Ok(match name {
             LOCKS => {
                 self.privileges().check_superuser("see the locks of others")?;
-                let mut locks = self.gateway.kv().list_locks().await;
+                // An operator needs this most while a node is silent.
+                let listed = list_locks(self.gateway.kv(), Detail::Rows, SESSION_LIST_PATIENCE);
+                let listed = Box::pin(listed).await;
+                listed.warning().iter().for_each(|warning| self.notices.note(warning));
+                let mut locks = listed.rows;
                 // `pg_locks` shows the table locks that are held.
                 locks.retain(|lock| lock.table_mode == 0 || !lock.granted);
                 locks.extend(self.prepared_locks().await);

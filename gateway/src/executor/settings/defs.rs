@@ -313,6 +313,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("quorate.max_queued_statements", Kind::System(0, 100_000), "10000"),
     setting("quorate.max_slot_age", Kind::Millis, "1d"),
     setting("quorate.only_database", Kind::Text, ""),
+    setting("quorate.partial_reports", Kind::Bool, "off"),
     setting("quorate.rehearse", Kind::OneOf(&["off", "forwarding", "restarts"]), "off"),
     setting("quorate.repeat_statements", Kind::Bool, "on"),
     setting("quorate.repeat_transactions", Kind::Bool, "on"),
