@@ -34,6 +34,17 @@ number_id!(
     NodeId,
     "n"
 );
+
+impl NodeId {
+    /// The bits of a session's process id that name its node.
+    pub const PID_BITS: u32 = 13;
+
+    /// The value of those bits. No two members of a cluster have the same.
+    pub fn in_pids(self) -> u64 {
+        self.0 % (1 << Self::PID_BITS)
+    }
+}
+
 number_id!(
     /// A range, that is a Raft group; 0 is never given out.
     RangeId,

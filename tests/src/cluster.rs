@@ -450,7 +450,8 @@ pub async fn status(rpc_addr: &str) -> Result<pb::StatusResponse, String> {
     }
 }
 
-async fn ask(
+/// Sends a request to the node at `rpc_addr`.
+pub async fn ask(
     rpc_addr: &str,
     request: pb::node_request::Body,
 ) -> Result<pb::node_response::Body, String> {

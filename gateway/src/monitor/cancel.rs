@@ -11,11 +11,11 @@ use crate::monitor::activity::Activity;
 use crate::monitor::statements::Statements;
 
 /// The bits of a process id that count the sessions of a node. The others have the node's id.
-const COUNT_BITS: u32 = 18;
+const COUNT_BITS: u32 = 31 - NodeId::PID_BITS;
 
 /// The part of a process id that is the same for all sessions of a node.
 fn pid_prefix(node: NodeId) -> i32 {
-    ((node.0 % (1 << (31 - COUNT_BITS))) as i32) << COUNT_BITS
+    (node.in_pids() as i32) << COUNT_BITS
 }
 
 /// Whether a process id is one that a node gives out.

@@ -384,10 +384,23 @@ impl Node {
         {
             node.locality.clear();
         }
+        let is_new = node.as_ref().is_none_or(|node| node.node_id == 0);
         let command = Command::RegisterNode(pb::RegisterNodeCommand { node, newest_format });
-        let id = number(replica, command, deadline).await?;
-        self.learn(&self.stored_nodes()?).await;
-        Ok(id)
+        loop {
+            let id = number(replica, command.clone(), deadline).await?;
+            let nodes = self.stored_nodes()?;
+            let shares_pids = |other: &pb::NodeInfo| {
+                other.node_id != id
+                    && other.standing() != pb::NodeStanding::Removed
+                    && NodeId(other.node_id).in_pids() == NodeId(id).in_pids()
+            };
+            if !is_new || !nodes.iter().any(shares_pids) {
+                self.learn(&nodes).await;
+                return Ok(id);
+            }
+            // A signal could reach a session of the wrong node, so this id is skipped.
+            self.write_standing(replica, id, pb::NodeStanding::Removed).await?;
+        }
     }
 
     pub(super) fn stored_nodes(&self) -> Result<Vec<pb::NodeInfo>, pb::RangeError> {

@@ -508,7 +508,7 @@ impl Node {
         }
     }
 
-    async fn write_standing(
+    pub(super) async fn write_standing(
         &self,
         meta: &Arc<Replica>,
         node_id: u64,

@@ -3,8 +3,9 @@
 use std::future::poll_fn;
 
 use futures::future::join_all;
+use quorate_proto::{NEWEST_FORMAT, pb};
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
+use quorate_tests::cluster::{Cluster, Options, ask};
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
@@ -273,4 +274,20 @@ async fn no_report_leaves_out_a_running_node_unasked() {
     cluster.kill(1);
     cluster.kill(2);
     assert_eq!(text(&watcher, &seen).await, "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_two_nodes_give_out_the_same_process_id() {
+    let _permit = permit::light().await;
+    let options = Options::replicated(1, 1);
+    let mut cluster = Cluster::start(options.clone()).await;
+    // It stands for the nodes that have come and gone.
+    let node = Some(pb::NodeInfo { node_id: 8_192, ..Default::default() });
+    let join = pb::JoinRequest { node, newest_format: NEWEST_FORMAT, ..Default::default() };
+    ask(cluster.rpc_addr(0), pb::node_request::Body::Join(join)).await.expect("it is registered");
+    cluster.add_node(&options);
+    for (node, expected) in [(0, "1"), (1, "2")] {
+        let client = bank::connect(&cluster.url(node)).await.expect("it answers");
+        assert_eq!(text(&client, "SELECT pg_backend_pid() >> 18").await, expected);
+    }
 }
