@@ -49,7 +49,7 @@ const _: () = assert!(
 );
 const _: () = assert!(
     ANNOUNCE_TIMEOUT.as_millis() > 2 * CATALOG_LEASE.as_millis() + MAX_CLOCK_OFFSET_MAX.as_millis(),
-    "once a change is acknowledged, even after the timeout, no commit may begin without it"
+    "once a change is reported as committed, even after the timeout, no commit may begin without it"
 );
 
 // Cluster administration

@@ -39,7 +39,7 @@ pub fn check_names(catalog: &CatalogSnapshot, tables: &[TableDef]) -> Result<(),
 }
 
 impl Restores {
-    /// Makes the restored tables visible. Returns a warning if some nodes do not know them yet.
+    /// Makes the restored tables visible. Returns `40003` if some nodes may not know them yet.
     ///
     /// # Errors
     /// `42P07` if a name was taken meanwhile, `55000` if the restore was given up.
@@ -52,7 +52,7 @@ impl Restores {
         self.markers.check(&marker).await?;
         // An attempt sees whether an earlier one was committed.
         let version = retrying_idempotent(|| self.try_reveal(&marker, &tables, &others)).await?;
-        Ok(self.schema.announce(Some(version), Vec::new(), ANNOUNCE_TIMEOUT).await)
+        Ok(self.schema.announce(Some(version), Vec::new(), ANNOUNCE_TIMEOUT).await.err())
     }
 
     async fn try_reveal(

@@ -96,13 +96,13 @@ impl SchemaChanger {
         locker.locks.lock(&locks, &locker.info).await
     }
 
-    /// Runs a change of buckets as a job. Returns the warning of its announcement.
+    /// Runs a change of buckets as a job.
     pub(super) async fn change_buckets(
         self: &Arc<Self>,
         change: BucketChange,
         catalog: &Arc<CatalogSnapshot>,
         locker: &Locker,
-    ) -> SqlResult<Option<SqlError>> {
+    ) -> SqlResult<()> {
         change.check(catalog)?;
         let first = &change.members[0];
         let name = first.group().and_then(|group| group.name.clone());
@@ -120,7 +120,7 @@ impl SchemaChanger {
         change: BucketChange,
         catalog: &Arc<CatalogSnapshot>,
         locker: &Locker,
-    ) -> SqlResult<Option<SqlError>> {
+    ) -> SqlResult<()> {
         let mut unpublished = Unpublished { changer: Some(self.clone()), held: Vec::new() };
         // The lock keeps the search for garbage away, and the snapshot keeps its traces.
         let guard = Txn::begin_fixed(self.kv.clone());
@@ -151,7 +151,7 @@ impl SchemaChanger {
             self.commit_step_for(Step::PublishBuckets(copy.clone()), locker).await?;
         unpublished.changer = None;
         self.keep_statistics(&copy);
-        Ok(self.announce(Some(version), garbage, ANNOUNCE_TIMEOUT).await)
+        self.announce(Some(version), garbage, ANNOUNCE_TIMEOUT).await
     }
 
     /// Catches up until a round is short, or no shorter than the one before.

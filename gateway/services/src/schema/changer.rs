@@ -192,7 +192,7 @@ impl SchemaChanger {
             let catalog = operation.scope(&self.catalog.refresh().await?);
             operation.check(&catalog)?;
             if let Some(change) = self.bucket_change(&op, &catalog).await? {
-                return self.change_buckets(change, &catalog, locker).await.map(Vec::from_iter);
+                return self.change_buckets(change, &catalog, locker).await.map(|()| Vec::new());
             }
         }
         let step = match is_online(&op) && operation.check(&catalog).is_ok() {
@@ -208,7 +208,7 @@ impl SchemaChanger {
         }
         let (change, is_temporary) = self.commit_operation(&operation, locker.held()).await?;
         self.sequences.invalidate_everywhere(&change.sequences).await;
-        let mut notices = change.notices;
+        let notices = change.notices;
         if change.writes.is_empty() {
             return Ok(notices);
         }
@@ -216,17 +216,14 @@ impl SchemaChanger {
             let version = (op.changes_meaning() && !is_temporary).then_some(change.version);
             let early = version.filter(|_| !is_online(&op));
             let _locks = early.and_then(|version| self.release_elsewhere(&locker.locks, version));
-            notices.extend(
-                step.during(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT)).await,
-            );
+            step.during(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT)).await?;
             if version.is_none() && !is_temporary {
                 Box::pin(self.barrier.wait_until_read()).await;
             }
             return Ok(notices);
         };
-        notices.extend(
-            Box::pin(self.complete((change.version, step), work, Some(author), locker)).await?,
-        );
+        let late = Box::pin(self.complete((change.version, step), work, Some(author), locker));
+        late.await?.map_or(Ok(()), Err)?;
         Ok(notices)
     }
 
@@ -249,15 +246,15 @@ impl SchemaChanger {
     pub(super) async fn take_step(self: &Arc<Self>, step: Step) -> Result<Vec<SqlError>, SqlError> {
         let mut change = self.commit_step(step).await?;
         if !change.writes.is_empty() {
-            let warning =
-                self.announce(Some(change.version), change.garbage, ANNOUNCE_TIMEOUT).await;
-            change.notices.extend(warning);
+            let told = self.announce(Some(change.version), change.garbage, ANNOUNCE_TIMEOUT).await;
+            change.notices.extend(told.err());
         }
         Ok(change.notices)
     }
 
     /// Completes a change that has work to do on its table's rows, as a job, or rolls it back.
     /// `begun` has the version of the change so far, and the locks that it was made under.
+    /// Returns the error of the last announcement, after which nothing is rolled back.
     pub(super) async fn complete(
         self: &Arc<Self>,
         begun: (u64, StepLock),
@@ -310,7 +307,8 @@ impl SchemaChanger {
         }
         jobs::phase("publishing");
         let (done, lock) = self.commit_locked(Step::Finish(work), work, locker).await?;
-        Ok(lock.during(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT)).await)
+        let told = self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT);
+        Ok(lock.during(told).await.err())
     }
 
     /// Takes an index to its next state, and waits until no writer has an earlier one.
@@ -417,15 +415,15 @@ impl SchemaChanger {
     /// Announces a committed change to every gateway, retrying until that succeeds, and then
     /// deletes its garbage. `version` is the catalog version below which no transaction may commit.
     ///
-    /// The change is committed, so a failure here must not be reported as an error: the client
-    /// would repeat the change. After the timeout the client gets a warning, and the announcement
-    /// continues.
+    /// # Errors
+    /// `40003` after the timeout, and the announcement continues. With any other code, the client
+    /// would repeat the committed change.
     pub async fn announce(
         self: &Arc<Self>,
         version: Option<u64>,
         garbage: Vec<Span>,
         timeout: Duration,
-    ) -> Option<SqlError> {
+    ) -> Result<(), SqlError> {
         let timeout = quorate_txn::long_leases::lease(timeout);
         let (sender, announced) = tokio::sync::oneshot::channel();
         let changer = Arc::downgrade(self);
@@ -447,11 +445,12 @@ impl SchemaChanger {
             }
         });
         match runtime::within(timeout, announced).await {
-            Some(Ok(())) => None,
-            Some(Err(_)) | None => Some(SqlError::new(
-                SqlState::WARNING,
-                "the change is committed, but not every node could be told of it yet",
-            )),
+            Some(Ok(())) => Ok(()),
+            Some(Err(_)) | None => Err(SqlError::new(
+                SqlState::STATEMENT_COMPLETION_UNKNOWN,
+                "the change is committed, but may not hold on every node yet",
+            )
+            .with_hint("Do not repeat it. It holds everywhere once the nodes are back.")),
         }
     }
 

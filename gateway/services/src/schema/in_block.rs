@@ -164,22 +164,24 @@ pub struct Block<'a> {
 }
 
 impl SchemaChanger {
-    /// Announces the schema changes that a transaction has committed as this version. Returns a
-    /// warning if some gateways do not know them yet.
+    /// Announces the schema changes that a transaction has committed as this version.
+    ///
+    /// # Errors
+    /// `40003` if some gateways may not know them yet.
     pub async fn publish(
         self: &Arc<Self>,
         pending: PendingSchema,
         version: u64,
         locks: &TableLocks,
-    ) -> Option<SqlError> {
+    ) -> Result<(), SqlError> {
         self.sequences.invalidate_everywhere(&pending.sequences).await;
         let version = pending.needs_barrier.then_some(version);
         let _locks = version.and_then(|version| self.release_elsewhere(locks, version));
-        let warning = self.announce(version, pending.garbage, ANNOUNCE_TIMEOUT).await;
+        self.announce(version, pending.garbage, ANNOUNCE_TIMEOUT).await?;
         if version.is_none() && pending.is_shared {
             Box::pin(self.barrier.wait_until_read()).await;
         }
-        warning
+        Ok(())
     }
 
     /// Runs a schema change inside a transaction block. Returns notices for the client, and whether

@@ -139,7 +139,12 @@ impl Admin<'_> {
             }
             BackupCommand::Show { url } => ("SHOW", self.gateway.backups.list(url).await?),
         };
+        // A restore does all its work before it reports that it may not hold everywhere.
+        let is_unknown =
+            |error: &SqlError| error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN;
+        let (unknown, warnings): (Vec<_>, Vec<_>) = warnings.into_iter().partition(is_unknown);
         warnings.iter().for_each(|warning| self.notices.note(warning));
+        unknown.into_iter().next().map_or(Ok(()), Err)?;
         let shape = shape(command);
         let row = |summary| shape.iter().map(|(name, _)| value(summary, name)).collect();
         let rows = RowSource::of_values(shape, found.iter().map(row).collect::<Vec<_>>());

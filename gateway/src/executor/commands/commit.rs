@@ -351,35 +351,34 @@ impl Executor {
             self.recorder.committed_in_ranges(&open.txn, open.catalog());
         }
         let left = match base {
-            Some(base) => {
-                Box::pin(self.publish_changes(*open, base.catalog.version() + 1)).await;
-                None
-            }
-            None => Some(open),
+            Some(base) => Box::pin(self.publish_changes(*open, base.catalog.version() + 1))
+                .await
+                .map(|()| None),
+            None => Ok(Some(open)),
         };
         if notifies {
             Box::pin(self.channels.after_commit(&notifications)).await;
         }
-        Ok(left)
+        left
     }
 
     /// Announces the schema changes that a transaction has committed as this version.
-    async fn publish_changes(&mut self, mut open: Open, version: u64) {
+    async fn publish_changes(&mut self, mut open: Open, version: u64) -> Result<(), SqlError> {
         // The next schema change need not wait for the announcement of this one.
         open.txn.end();
         open.holds.committed();
         // The barrier would wait for our own pin.
         drop(open.pin);
         let attached = std::mem::take(&mut open.schema.attached);
-        let late =
+        let told =
             Box::pin(self.gateway.schema.publish(open.schema, version, &self.txn.locks)).await;
-        late.iter().for_each(|late| self.notices.note(late));
         drop(open.table_locks);
         self.txn.locks.released().await;
         if let Err(error) = Box::pin(self.index_partitions(&attached)).await {
             let message = format!("a new partition lacks an index: {}", error.message);
             self.notices.warn(error.sqlstate, message);
         }
+        told
     }
 
     /// Checks deferred constraints and runs `ON COMMIT` actions.
