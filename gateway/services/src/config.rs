@@ -86,6 +86,8 @@ pub const JOB_INTERRUPT_INTERVAL: Duration = Duration::from_millis(25);
 /// How long a gateway may take to discard cached sequence values, so that a dead one blocks no
 /// statement.
 pub const SEQUENCE_INVALIDATE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long `setval` waits for that if the sequence has a cache: until a silent node is fenced off.
+pub const SEQUENCE_SET_TIMEOUT: Duration = Duration::from_secs(60);
 /// A statement fetches the values of a sequence one by one until it has used this many.
 pub const SEQUENCE_AHEAD_AFTER: u32 = 8;
 /// The most values that it then fetches at once.

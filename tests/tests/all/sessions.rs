@@ -7,10 +7,9 @@ use quorate_proto::{NEWEST_FORMAT, pb};
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::{Cluster, Options, ask};
 use quorate_tests::permit;
-use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
 
-use crate::groups::{PATIENCE, refusal, text};
+use crate::groups::{refusal, text};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_ends_with_its_temporary_schema() {
@@ -257,18 +256,25 @@ async fn no_report_leaves_out_a_running_node_unasked() {
         format!("SELECT pg_cancel_backend({pid})"),
     ];
     let clients = join_all(reports.iter().map(|_| connect(0))).await;
-    let operator = connect(0).await;
+    let (operator, loader) = (connect(0).await, connect(0).await);
+    text(&watcher, "CREATE SEQUENCE cached CACHE 100").await;
+    text(&worker, "SELECT nextval('cached')").await;
     cluster.freeze(2);
     let refusals = join_all(clients.iter().zip(&reports).map(|(client, sql)| refusal(client, sql)));
     let partial = format!("SET quorate.partial_reports = on; {seen}");
-    let (refusals, partial, _) =
-        tokio::join!(refusals, text(&operator, &partial), text(&watcher, "SHOW LOCKS"));
+    // `setval` returns once the node is fenced off, and then the reports do not need it.
+    let after_setval = async {
+        text(&loader, "SELECT setval('cached', 500)").await;
+        text(&loader, &seen).await
+    };
+    let (refusals, partial, _, after_setval) = tokio::join!(
+        refusals,
+        text(&operator, &partial),
+        text(&watcher, "SHOW LOCKS"),
+        after_setval
+    );
     assert_eq!(refusals, ["57P03"; 4]);
-    assert_eq!(partial, "0");
-    wait_until_async("the node is fenced off", PATIENCE, async || {
-        watcher.batch_execute(&seen).await.is_ok()
-    })
-    .await;
+    assert_eq!([partial, after_setval], ["0", "0"]);
 
     // Without a majority, no fence is known.
     cluster.kill(1);

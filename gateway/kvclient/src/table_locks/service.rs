@@ -163,7 +163,8 @@ impl LockService {
         self.epoch.fetch_add(1, Ordering::SeqCst);
     }
 
-    pub(super) fn epoch(&self) -> u64 {
+    /// How often this gateway has returned from a fence.
+    pub fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::SeqCst)
     }
 

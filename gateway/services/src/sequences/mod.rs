@@ -2,8 +2,8 @@
 //!
 //! With `CACHE 1`, the leader of that row's range hands out all values, so they ascend across
 //! gateways (rule Q1). With a larger cache, or below format 24, each gateway reserves blocks. The
-//! rest of a block is lost when the node stops. When a sequence is set, every reachable gateway
-//! discards its block. A restart also begins a new generation, so no gateway misses it.
+//! rest of a block is lost when the node stops. When a sequence is set, every gateway discards its
+//! block; one that is fenced off does so on its return. A restart also begins a new generation.
 //!
 //! A value is returned at most once, unless the sequence is set back. A transaction that restarts a
 //! sequence keeps the position to itself; others see the restart, and the values taken
@@ -16,11 +16,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_kvclient::grants::Grants;
 use quorate_kvclient::retry::retrying;
@@ -46,7 +46,8 @@ use quorate_txn::injected_bugs::Bug;
 use self::ahead::Ahead;
 use self::restarted::{Counter, Restarted};
 use crate::cluster::Cluster;
-use crate::config::SEQUENCE_INVALIDATE_TIMEOUT;
+use crate::cluster::roll_call::RollCall;
+use crate::config::{SEQUENCE_INVALIDATE_TIMEOUT, SEQUENCE_SET_TIMEOUT};
 
 /// Either right allows `nextval`.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
@@ -55,8 +56,8 @@ const LOST_VALUES: i128 = 100_000;
 
 #[derive(Debug)]
 struct Block {
-    /// The generation of the sequence before the block was reserved.
-    generation: u64,
+    /// [`Sequences::generation`] before the block was reserved.
+    generation: (u64, u64),
     next: i64,
     left: i64,
     increment: i64,
@@ -71,6 +72,8 @@ pub struct Sequences {
     /// Gives the newest committed catalog.
     committed: Box<dyn Fn() -> Arc<CatalogSnapshot> + Send + Sync>,
     blocks: Mutex<HashMap<ObjectId, Block>>,
+    /// How often blocks were discarded. One that was being reserved then may be outdated.
+    discards: AtomicU64,
     /// Serializes the reservation of blocks.
     taking: tokio::sync::Mutex<()>,
 }
@@ -87,6 +90,7 @@ impl Sequences {
             cluster: cluster.clone(),
             committed: Box::new(committed),
             blocks: Mutex::default(),
+            discards: AtomicU64::new(0),
             taking: tokio::sync::Mutex::default(),
         })
     }
@@ -105,8 +109,10 @@ impl Sequences {
             && self.has_counter(def))
     }
 
-    fn generation(&self, id: ObjectId) -> u64 {
-        (self.committed)().sequence_by_id(id).map_or(0, |def| def.generation)
+    /// Changes when the sequence is restarted, and when this gateway returns from a fence.
+    fn generation(&self, id: ObjectId) -> (u64, u64) {
+        let restarts = (self.committed)().sequence_by_id(id).map_or(0, |def| def.generation);
+        (restarts, self.kv.table_locks.epoch())
     }
 
     /// The next reserved value, if the block has one left and is of the present generation.
@@ -142,7 +148,9 @@ impl Sequences {
 
     /// Discards the blocks of these sequences.
     pub fn forget(&self, ids: &[u64]) {
-        self.blocks.lock().retain(|id, _| !ids.contains(&id.0));
+        let mut blocks = self.blocks.lock();
+        self.discards.fetch_add(u64::from(!ids.is_empty()), Ordering::Relaxed);
+        blocks.retain(|id, _| !ids.contains(&id.0));
     }
 
     async fn next_value(&self, def: &SequenceDef) -> Result<i64, SqlError> {
@@ -153,11 +161,15 @@ impl Sequences {
         let now = self.kv.clock().monotonic();
         let size = self.wanted(def, now);
         let generation = self.generation(def.id);
+        let discards = self.discards.load(Ordering::Relaxed);
         let run = self.move_sequence(def, |state| def.take(state, size)).await?;
         let increment = def.increment;
         let next = run.first.wrapping_add(increment);
         let block = Block { generation, next, left: run.count - 1, increment, size, taken_at: now };
-        self.blocks.lock().insert(def.id, block);
+        let mut blocks = self.blocks.lock();
+        if self.discards.load(Ordering::Relaxed) == discards {
+            blocks.insert(def.id, block);
+        }
         Ok(run.first)
     }
 
@@ -180,8 +192,15 @@ impl Sequences {
 
     async fn set_value(&self, def: &SequenceDef, state: SequenceState) -> Result<(), SqlError> {
         self.move_sequence(def, |_| Ok(((), state))).await?;
-        self.invalidate_everywhere(&[def.id]).await;
-        Ok(())
+        // A counter has no blocks, except those of a gateway that does not know the format yet.
+        let patience =
+            if def.cache > 1 { SEQUENCE_SET_TIMEOUT } else { SEQUENCE_INVALIDATE_TIMEOUT };
+        let gap = self.discard_everywhere(&[def.id], patience).await.gap();
+        gap.filter(|_| def.cache > 1).map_or(Ok(()), |gap| {
+            Err(gap
+                .with_detail("The sequence is set, but values that were cached may still be used.")
+                .with_hint("Call setval again."))
+        })
     }
 
     /// Moves a sequence past the reservations that a recovery may have lost, and past a value that
@@ -208,18 +227,18 @@ impl Sequences {
 
     /// Makes every reachable gateway discard its blocks of these sequences.
     pub(crate) async fn invalidate_everywhere(&self, ids: &[ObjectId]) {
-        if ids.is_empty() {
-            return;
+        if !ids.is_empty() {
+            self.discard_everywhere(ids, SEQUENCE_INVALIDATE_TIMEOUT).await;
         }
+    }
+
+    async fn discard_everywhere(&self, ids: &[ObjectId], patience: Duration) -> RollCall {
         let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         self.forget(&ids);
         let request = pb::BarrierRequest { forgotten_sequences: ids, ..Default::default() };
-        let sender = self.kv.sender();
-        let asked = self.kv.sender().connector().nodes().into_iter().map(|node| {
-            let body = node_request::Body::Barrier(request.clone());
-            sender.call(node, Vec::new(), Some(body), SEQUENCE_INVALIDATE_TIMEOUT)
-        });
-        join_all(asked).await;
+        let to = |node| (node, node_request::Body::Barrier(request.clone()));
+        let requests = self.cluster.connector().nodes().into_iter().map(to).collect();
+        Box::pin(RollCall::take(&self.kv, requests, patience)).await
     }
 }
 
