@@ -10,7 +10,7 @@
 //!   lacks its predecessor's state grants locks only to their previous holders, for as long as a
 //!   gateway may claim them; meanwhile every gateway does so for its sessions (rules W8 and W9).
 //! * A session that has lost a lock anyway, because its gateway was cut off for longer, commits no
-//!   write (rule W7), and is terminated.
+//!   write (rule W7), and is terminated. While it may have lost one, it runs no query (rule W8).
 //! * Each database has its own locks. Until the cluster's format says so, a session also takes the
 //!   key that older nodes use in all databases (rule W10).
 //! * A key is held at its leader as long as it is counted here, and in the counted mode.
@@ -32,6 +32,7 @@ use quorate_proto::{Feature, Timestamp, pb};
 use quorate_services::cluster::Cluster;
 use quorate_services::schema::step_locks::AdvisoryLocks;
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
+use quorate_txn::injected_bugs::Bug;
 
 use quorate_kvclient::KvClient;
 use quorate_kvclient::advisory_keys::{FIRST_DATABASE, row_of, row_of_table};
@@ -89,6 +90,8 @@ struct State {
     watched: bool,
     /// A lock that was lost to another session.
     lost: Option<Bytes>,
+    /// No lock can be lost before this reading of the monotonic clock.
+    safe_until: Duration,
 }
 
 impl State {
@@ -274,6 +277,56 @@ impl Advisory {
         })
     }
 
+    /// Whether no leader has confirmed a lock for so long that another session may have it.
+    pub fn is_in_doubt(&self) -> bool {
+        let known = {
+            let state = self.state.lock();
+            if state.counts.is_empty() || Bug::HeldLocksUnchecked.is_injected() {
+                return false;
+            }
+            if state.lost.is_some() {
+                return true;
+            }
+            state.safe_until
+        };
+        let now = self.kv.clock().monotonic();
+        if now < known {
+            return false;
+        }
+        let Some(safe_until) = self.locks.safe_until() else { return false };
+        self.state.lock().safe_until = safe_until;
+        now >= safe_until
+    }
+
+    /// Asks the leader about the locks that are in doubt. A client that gets an answer to its query
+    /// takes it that it still has them.
+    ///
+    /// # Errors
+    /// `57P01` if a lock is lost, `57P03` if no leader answers.
+    pub async fn settle_doubt(&self) -> Result<(), SqlError> {
+        self.confirm().await;
+        self.check()?;
+        if !self.is_in_doubt() {
+            return Ok(());
+        }
+        let message = "the advisory locks of this session cannot be confirmed";
+        Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
+            .with_detail("Their leader does not answer, and may have given them to others.")
+            .with_hint("Stop the work that they protect. Try again, or connect to another node."))
+    }
+
+    /// Renews the locks, and notes one that is lost.
+    async fn confirm(&self) {
+        let info = self.state.lock().info.clone();
+        let who = self.kv.who(self.kv.clock().physical(), &info);
+        let Some(lost) = self.locks.confirm(&who).await else { return };
+        let mut state = self.state.lock();
+        // The session may only be about to get the lock.
+        if state.counts.contains_key(&lost) {
+            state.lost = Some(lost);
+        }
+    }
+
     /// Whether the session's locks have changed since the last call.
     pub fn take_changed(&self) -> bool {
         std::mem::take(&mut self.state.lock().changed)
@@ -351,20 +404,15 @@ impl Advisory {
             loop {
                 runtime::pause(LOCK_KEEP_INTERVAL).await;
                 let Some(this) = this.upgrade() else { return };
-                let info = {
+                {
                     let mut state = this.state.lock();
                     if state.counts.is_empty() && state.kept.is_empty() {
                         state.watched = false;
                         return;
                     }
-                    state.info.clone()
-                };
-                let who = this.kv.who(this.kv.clock().physical(), &info);
-                let Some(lost) = this.locks.confirm(&who).await else { continue };
-                let mut state = this.state.lock();
-                // The session may only be about to get the lock.
-                if state.counts.contains_key(&lost) {
-                    state.lost = Some(lost);
+                }
+                this.confirm().await;
+                if this.state.lock().lost.is_some() {
                     return;
                 }
             }

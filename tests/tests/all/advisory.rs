@@ -136,6 +136,7 @@ async fn a_lock_that_was_lost_does_not_come_back_with_a_new_leader() {
     // Node 1 leads all ranges.
     cluster.kill(0);
     cluster.thaw(2);
+    first.batch_execute("SELECT 1").await.expect_err("no answer suggests that it has the lock");
     wait_until_async("the first holder's session ends", PATIENCE, async || {
         first.batch_execute("INSERT INTO turn VALUES (1)").await.expect_err("its lock is lost");
         first.is_closed()

@@ -126,6 +126,12 @@ impl Locks {
         state.grants.contains_key(key) && state.held.get(key).is_some_and(|held| *held >= strength)
     }
 
+    /// The reading of the monotonic clock before which no other owner gets any of the advisory
+    /// locks; `None` if there are none.
+    pub fn safe_until(&self) -> Option<Duration> {
+        self.owner.state.lock().grants.values().map(|grant| grant.safe_until).min()
+    }
+
     /// Renews the advisory locks at their leader, or claims them from a new one. Returns one that
     /// another owner may have had in the meantime, and gives it up.
     pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {

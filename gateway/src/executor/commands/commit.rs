@@ -340,6 +340,10 @@ impl Executor {
                 steps.finish(&open.txn, (&open.schema, newest), &self.txn.locks)?;
             }
         }
+        // A commit with writes validates the locks itself.
+        if !open.txn.has_writes() && self.advisory.is_in_doubt() {
+            Box::pin(self.advisory.settle_doubt()).await?;
+        }
         let tables = &self.txn.locks;
         // The statement may have taken a lost lock again.
         self.advisory.check()?;

@@ -62,7 +62,7 @@ impl Executor {
         // All that follows uses this catalog, if it is still the newest after the read.
         let newest = self.gateway.catalog().current();
         self.advisory.check().and_then(|()| self.txn.check_database()).ok()?;
-        (!self.has_lost_temporary()).then_some(())?;
+        (!self.has_lost_temporary() && !self.advisory.is_in_doubt()).then_some(())?;
         self.update_plan_settings(statement);
         let privileges = self.privileges();
         let catalog = &privileges.catalog;

@@ -77,6 +77,9 @@ impl Executor {
             return ended;
         };
         self.gateway.check_clock()?;
+        if self.advisory.is_in_doubt() {
+            Box::pin(self.advisory.settle_doubt()).await?;
+        }
         if matches!(self.txn.state, State::Idle) {
             self.begin_implicit();
         }
