@@ -40,7 +40,7 @@ pub(crate) struct Client {
     clock: Arc<NodeClock>,
     /// The name the client logged in with.
     pub(crate) user: String,
-    /// The role of that name at the time, if there was one.
+    /// The first role of that name that the session has seen.
     pub(crate) role: Option<ObjectId>,
     pub(super) addresses: Addresses,
     /// What no code of the session may do.

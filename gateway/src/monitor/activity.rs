@@ -38,6 +38,11 @@ impl Activity {
         (row.user, row.database) = (user.to_owned(), database.to_owned());
     }
 
+    /// Records the role of a session that was admitted without one.
+    pub fn set_role(&self, role: ObjectId) {
+        self.row.lock().role = Some(role);
+    }
+
     /// Records the id by which the owners of locks name the session.
     pub fn set_lock_session(&self, id: u64) {
         self.row.lock().lock_session = id;

@@ -23,6 +23,7 @@ async fn passwords_and_rules_count_in_an_open_cluster() {
     let _permit = permit::light().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let admin = connect(demo.url()).await.expect("it answers");
+    let early = connect(&demo.url().replacen("quorate@", "early@", 1)).await.expect("it is let in");
     let rules = |rules: &str| format!("ALTER SYSTEM SET hba = '{rules}'");
     for (change, who, wanted) in [
         ("SELECT", "postgres", "on"),
@@ -47,6 +48,14 @@ async fn passwords_and_rules_count_in_an_open_cluster() {
     ] {
         text(&admin, change).await;
         assert_eq!(log_in(demo.url(), who).await, wanted, "{who} after {change}");
+    }
+
+    // A session of an unknown name stays with the first role of that name.
+    text(&early, "BEGIN; CREATE ROLE early; SELECT; ROLLBACK").await;
+    text(&early, "CREATE TABLE secret ()").await;
+    for change in ["CREATE ROLE early", "DROP ROLE early"] {
+        text(&admin, change).await;
+        assert_eq!(crate::groups::refusal(&early, "TABLE secret").await, "42501", "after {change}");
     }
 }
 

@@ -63,6 +63,7 @@ impl Executor {
         let newest = self.gateway.catalog().current();
         self.advisory.check().and_then(|()| self.txn.check_database()).ok()?;
         (!self.has_lost_temporary() && !self.advisory.is_in_doubt()).then_some(())?;
+        self.adopt_namesake();
         self.update_plan_settings(statement);
         let privileges = self.privileges();
         let catalog = &privileges.catalog;

@@ -28,6 +28,21 @@ use crate::executor::transaction::State;
 use crate::executor::{Executor, Situation};
 
 impl Executor {
+    /// Binds a session that was admitted under an unknown name to the role that has got this name.
+    /// Otherwise it would be the first role again when that one is dropped or renamed.
+    pub(super) fn adopt_namesake(&mut self) {
+        if self.client.role.is_some() {
+            return;
+        }
+        let named = self.txn.catalog().access().role_named(&self.client.user).map(|role| role.id);
+        // The session's own transaction may yet roll its `CREATE ROLE` back.
+        let is_committed = |id: &_| self.gateway.catalog().current().access().role(*id).is_some();
+        if let Some(id) = named.filter(is_committed) {
+            (self.client.role, self.txn.login) = (Some(id), id);
+            self.client.activity.set_role(id);
+        }
+    }
+
     /// Runs a statement.
     ///
     /// # Errors
@@ -46,6 +61,7 @@ impl Executor {
         let now_us = self.gateway.kv().clock().physical().to_micros();
         self.client.activity.set_active(&statement.text, now_us);
         self.txn.check_database()?;
+        self.adopt_namesake();
         self.note_temporary();
         if self.temporary.is_stored {
             Box::pin(self.check_temporary()).await?;
