@@ -25,8 +25,10 @@ const SETTINGS: &str = "SET statement_timeout = 0; SET idle_in_transaction_sessi
     SET bytea_output = 'hex'; SET search_path = public";
 
 /// The temporary cluster lets no row expire and runs no job, which could also write backups. No
-/// database has a name of this length, and a restore keeps the settings of its target.
-const AT_REST: [&str; 2] = [
+/// database has a name of this length, and a restore keeps the settings of its target. That also
+/// keeps out the login rules of the backup.
+const AT_REST: [&str; 3] = [
+    "ALTER SYSTEM SET hba = 'host all all all scram-sha-256'",
     "ALTER SYSTEM SET quorate.expire_rows = off",
     "ALTER SYSTEM SET cron.database_name =
         'none, because the temporary cluster of a drill must not run any job at all'",

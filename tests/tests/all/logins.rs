@@ -57,6 +57,25 @@ async fn passwords_and_rules_count_in_an_open_cluster() {
         text(&admin, change).await;
         assert_eq!(crate::groups::refusal(&early, "TABLE secret").await, "42501", "after {change}");
     }
+
+    // Without certificates, nobody could repair these rules.
+    text(&admin, "DROP TABLE secret").await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let place = format!("'file://{}'", folder.path().display());
+    let restore = format!("RESTORE FROM {place}");
+    for (saved, is_refused) in [
+        ("hostssl all all all trust", true),
+        ("host all all all scram-sha-256", true),
+        ("host all all 10.0.0.0/8 trust", true),
+        ("host all quorate 127.0.0.0/8 trust", false),
+    ] {
+        for sql in [&*rules(saved), &*format!("BACKUP INTO {place}"), "ALTER SYSTEM RESET hba"] {
+            text(&admin, sql).await;
+        }
+        let refused = admin.batch_execute(&restore).await.err().map(|error| sqlstate(&error));
+        assert_eq!(refused.as_deref(), is_refused.then_some("55000"), "{saved}");
+        assert_eq!(log_in(demo.url(), "quorate").await, "on", "{saved}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

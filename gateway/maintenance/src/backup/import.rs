@@ -30,6 +30,7 @@ use super::differences::admit;
 use super::earlier::rewind;
 use super::files::{self, FileInfo, damaged, states};
 use super::left_links::{LeftLink, left_links};
+use super::lockout::check_logins;
 use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
 use super::pausing::pause;
@@ -247,6 +248,7 @@ impl Restores {
         warnings.extend(admit(differences, found)?);
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         warnings.extend(pause(&mut definitions, &mut others, &target));
+        check_logins(&others.system, &catalog, &self.cluster.report().await?.nodes)?;
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;
         let restored = definitions.iter().map(|table| table.id);

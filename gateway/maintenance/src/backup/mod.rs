@@ -50,6 +50,7 @@ mod history;
 mod import;
 mod left_links;
 pub mod listing;
+mod lockout;
 pub mod manifest;
 pub mod markers;
 mod merge;
