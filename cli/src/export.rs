@@ -38,7 +38,7 @@ pub enum ExportError {
     #[error("{0}")]
     Recovery(#[from] RecoveryError),
     /// The backup has failed.
-    #[error("{}", .0.message)]
+    #[error("{}{}", .0.message, detail_of(.0))]
     Backup(#[from] SqlError),
     /// The node has only a part of the cluster's rows.
     #[error("the node has no replica of some ranges; --partial exports the others")]
@@ -52,6 +52,10 @@ pub enum ExportError {
     /// SIGTERM or SIGINT has ended it.
     #[error("interrupted")]
     Interrupted,
+}
+
+fn detail_of(error: &SqlError) -> String {
+    error.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default()
 }
 
 /// Copies a folder. RocksDB never changes its tables, so they are linked where that is possible.
