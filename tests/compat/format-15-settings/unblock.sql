@@ -1,0 +1,1 @@
+DROP INDEX by_text_day, by_text_moment;
