@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::policies::PolicyCommand;
 use quorate_planner::catalog::roles::privileges::{Need, check_needs, relation};
 use quorate_planner::catalog::roles::{On, Rights, denied};
+use quorate_planner::catalog::routines::RoutineDef;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlResult};
 use quorate_proto::Timestamp;
@@ -52,7 +53,10 @@ impl PastCatalog {
             let table = then.table_by_id(need.relation);
             table.is_some_and(|table| then.has_row_security(table, user(need)))
         };
-        let same_routines = || needs.iter().try_for_each(|need| catalogs.check_body(role, need));
+        let same_routines = || {
+            let used = Vec::from_iter(needs.iter().map(|need| need.relation));
+            now.with_callees(&used).into_iter().try_for_each(|def| catalogs.check_body(role, def))
+        };
         // A role that could read the tables themselves needs no view.
         through_views
             .and_then(|()| views().next().map_or(Ok(()), |_| same_routines()))
@@ -101,8 +105,7 @@ impl Catalogs<'_> {
 
     /// A routine of another owner may be the filter of a view or a policy, so it must have had the
     /// same body then.
-    fn check_body(&self, role: ObjectId, need: &Need) -> SqlResult<()> {
-        let Some(def) = self.now.routine_by_id(need.relation) else { return Ok(()) };
+    fn check_body(&self, role: ObjectId, def: &RoutineDef) -> SqlResult<()> {
         let is_same = self.then.routine_by_id(def.id).is_some_and(|before| before.body == def.body);
         match is_same || self.now.access().owner(On::Object(def.id)) == role {
             true => Ok(()),

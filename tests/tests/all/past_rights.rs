@@ -11,7 +11,7 @@ async fn moment(client: &Client) -> String {
 }
 
 /// What a role had before a value was erased, what it gets afterwards, and how it then reads.
-const OPENINGS: [(&str, &str, &str); 14] = [
+const OPENINGS: [(&str, &str, &str); 15] = [
     ("", "GRANT SELECT ON person TO {role}", "person"),
     ("", "GRANT pg_read_all_data TO {role}", "person"),
     ("", "ALTER TABLE person OWNER TO {role}", "person"),
@@ -57,6 +57,15 @@ const OPENINGS: [(&str, &str, &str); 14] = [
          GRANT SELECT ON shown TO {role}",
         "CREATE OR REPLACE FUNCTION visible(int) RETURNS bool IMMUTABLE RETURN $1 > 0",
         "shown",
+    ),
+    (
+        "CREATE FUNCTION lowest() RETURNS int IMMUTABLE RETURN 9;
+         CREATE FUNCTION visible(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql
+             AS 'BEGIN RETURN $1 > {role}.lowest(); END';
+         GRANT SELECT ON person TO {role}; ALTER TABLE person ENABLE ROW LEVEL SECURITY;
+         CREATE POLICY few ON person USING (visible(id))",
+        "CREATE OR REPLACE FUNCTION lowest() RETURNS int IMMUTABLE RETURN 0",
+        "person",
     ),
     (
         "CREATE TABLE people (id int, card text); GRANT SELECT ON people TO {role}",

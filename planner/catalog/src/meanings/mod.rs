@@ -14,9 +14,7 @@ use quorate_types::{PgType, RowType};
 
 use self::added::may_call;
 use crate::expressions::columns_of;
-use crate::listed::operators::Operator;
 use crate::routines::RoutineDef;
-use crate::routines::aggregates::SupportFunction;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
@@ -209,34 +207,19 @@ impl CatalogSnapshot {
         {
             return Some(String::from("the comparison of arrays and rows"));
         }
-        let function_of = |operator: &Operator| match &operator.function {
-            SupportFunction::Routine(id) => Some(*id),
-            SupportFunction::BuiltIn(_) => None,
-        };
-        let mut named = self.named_in(sql);
-        let used = Vec::from_iter(self.operators().filter(|(def, _)| named.contains(&def.id)));
-        named.extend(used.into_iter().filter_map(|(_, operator)| function_of(operator)));
-        let first = named.iter().find_map(|id| self.routine_by_id(*id))?;
+        let named = Vec::from_iter(self.named_in(sql));
+        let called = self.with_callees(&named);
+        let first = called.first()?;
         let mut is_collated = has_collation || self.locale().is_some();
         let hidden = self.routines_hidden_since(format);
-        let (mut called, mut others): (Vec<_>, Vec<_>) =
-            self.routines().partition(|def| named.contains(&def.id));
-        while let Some(caller) = called.pop() {
-            let settings = caller.properties.settings.iter().map(|(name, _)| name.as_str());
-            let texts = caller.defaults().chain([&*caller.body]).chain(settings);
-            let text = Vec::from_iter(texts).join(" ");
+        for caller in &called {
+            let text = caller.code();
             let calls = |def: &&&RoutineDef| may_call(&text, def.name.local());
             let taken_over = hidden.iter().find(calls).map(|def| def.name.local());
             if let Some(word) = changed_in(&text).or(taken_over) {
                 return Some(word.to_owned());
             }
-            let text = text.to_lowercase();
-            is_collated |= has_word(&text, "collate");
-            let used = self.operators().filter(|(_, operator)| text.contains(&operator.symbol));
-            let behind = Vec::from_iter(used.filter_map(|(_, operator)| function_of(operator)));
-            called.extend(others.extract_if(.., |def| {
-                behind.contains(&def.id) || text.contains(&def.name.local().to_lowercase())
-            }));
+            is_collated |= has_word(&text.to_lowercase(), "collate");
         }
         // Bodies got their collations otherwise, in ways that no word stands for.
         (is_collated && !Feature::Letters.is_in(format)).then(|| first.name.local().to_owned())

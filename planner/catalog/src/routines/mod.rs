@@ -3,6 +3,7 @@
 
 pub mod aggregates;
 pub mod built_in;
+mod callees;
 pub mod lookup;
 pub mod syntax;
 
