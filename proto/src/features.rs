@@ -134,6 +134,7 @@ features! {
     DatabaseTokens = 46, "commit tokens of one database";
     ByteLocales = 46, "locales of databases that order texts by their bytes";
     QuietSlots = 46, "the time in which a replication slot had nothing to send";
+    CorrectedValues = 47, "corrected results of unaccent, and comparisons of jsonb and floats";
 }
 
 /// The format of the first release.

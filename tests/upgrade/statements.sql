@@ -281,7 +281,7 @@ CREATE TABLE halves (id int PRIMARY KEY, e halfvec(2))
 REVOKE EXECUTE ON FUNCTION pg_sleep_for(interval) FROM PUBLIC
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks ListedDefinitions Meanings CaseRules ColumnNumbers DatabaseLimits OrderedChanges BuiltFiles SlicedEntries Claims Corrections Letters DatabaseTokens QuietSlots
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes JointChanges MissedFences KeptPlacements EarlyClears DatabaseLocks ListedDefinitions Meanings CaseRules ColumnNumbers DatabaseLimits OrderedChanges BuiltFiles SlicedEntries Claims Corrections Letters DatabaseTokens QuietSlots CorrectedValues
 CREATE EXTENSION pgcrypto SCHEMA shop
 CREATE TABLE lease (span interval, ends text)
 CREATE INDEX ON lease (to_date(ends, 'YYYY'))

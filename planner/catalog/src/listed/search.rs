@@ -83,6 +83,17 @@ impl CatalogSnapshot {
         made.filter(|made| !is_hidden(made)).or(is_built_in.then(|| name.with_schema(PG_CATALOG)))
     }
 
+    /// Whether a user's dictionary or configuration uses `unaccent`.
+    pub fn removes_accents(&self) -> bool {
+        let is_unaccent =
+            |name: &QualifiedName| *name == QualifiedName::new(PG_CATALOG, "unaccent");
+        let removes_accents = |def: &ListedDef| match &def.body {
+            Listed::Configuration(all) => all.iter().flatten().any(is_unaccent),
+            body => matches!(body, Listed::Dictionary(Dictionary::Unaccent, _)),
+        };
+        self.listed().any(removes_accents)
+    }
+
     /// The oid of a dictionary that a configuration names.
     pub fn dictionary_oid(&self, name: &QualifiedName) -> u32 {
         let made = self.find_listed(ListedKind::Dictionary, name, &[]).map(|def| def.oid);

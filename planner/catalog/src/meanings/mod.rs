@@ -19,7 +19,7 @@ use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
 /// A feature whose nodes all compute as this release does. A new entry raises it.
-pub const NEWEST: Feature = Feature::Letters;
+pub const NEWEST: Feature = Feature::CorrectedValues;
 
 /// The format that a new expression records.
 pub const CURRENT: u32 = NEWEST.format();
@@ -34,6 +34,20 @@ pub struct Change {
     /// Whether only texts are concerned whose collation has case rules of its own.
     pub needs_collation: bool,
 }
+
+/// The functions and the operator that look words up in dictionaries.
+const SEARCHES: &[&str] = &[
+    "to_tsvector",
+    "json_to_tsvector",
+    "jsonb_to_tsvector",
+    "to_tsquery",
+    "plainto_tsquery",
+    "phraseto_tsquery",
+    "websearch_to_tsquery",
+    "ts_headline",
+    "ts_lexize",
+    "@@",
+];
 
 /// All changes. The changelog explains each word.
 pub const CHANGES: &[Change] = &[
@@ -103,21 +117,10 @@ pub const CHANGES: &[Change] = &[
     // A value or a user's configuration can stand for any language, so the functions are listed.
     Change {
         format: Feature::Letters.format(),
-        words: &[
-            "to_tsvector",
-            "json_to_tsvector",
-            "jsonb_to_tsvector",
-            "to_tsquery",
-            "plainto_tsquery",
-            "phraseto_tsquery",
-            "websearch_to_tsquery",
-            "ts_headline",
-            "ts_lexize",
-            "@@",
-            "lquery",
-        ],
+        words: SEARCHES,
         needs_collation: false,
     },
+    Change { format: Feature::Letters.format(), words: &["lquery"], needs_collation: false },
     // The tz database is 2026f. A column can hold the name of any zone.
     Change {
         format: Feature::Letters.format(),
@@ -128,6 +131,11 @@ pub const CHANGES: &[Change] = &[
     Change {
         format: Feature::Letters.format(),
         words: &["extra_float_digits", "bytea_output", "pg_trgm"],
+        needs_collation: false,
+    },
+    Change {
+        format: Feature::CorrectedValues.format(),
+        words: &["unaccent", "ts_lexize"],
         needs_collation: false,
     },
 ];
@@ -190,6 +198,14 @@ impl CatalogSnapshot {
                 || !self.named_in(sql).is_empty())
     }
 
+    /// A text search that may have removed other accents in a format. Only a user's configuration
+    /// or dictionary removes any.
+    fn search_without_accents(&self, format: u32, sql: &str) -> Option<&'static str> {
+        let text = sql.to_lowercase();
+        let word = SEARCHES.iter().copied().find(|word| has_word(&text, word))?;
+        (!Feature::CorrectedValues.is_in(format) && self.removes_accents()).then_some(word)
+    }
+
     /// A word whose meaning has changed since a format, in a stored expression of a table or in a
     /// routine that it may call.
     pub fn changed_since(&self, format: u32, table: &TableDef, sql: &str) -> Option<String> {
@@ -197,7 +213,10 @@ impl CatalogSnapshot {
             return None;
         }
         let has_collation = self.may_have_collation(table, sql);
-        let changed_in = |text: &str| changed_word_under(has_collation, format, text);
+        let changed_in = |text: &str| {
+            changed_word_under(has_collation, format, text)
+                .or_else(|| self.search_without_accents(format, text))
+        };
         if let Some(word) = changed_in(sql) {
             return Some(word.to_owned());
         }

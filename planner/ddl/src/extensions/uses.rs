@@ -4,16 +4,13 @@
 use std::collections::BTreeMap;
 
 use quorate_catalog::built_in::{PG_AM, PG_CLASS, PG_TYPE, Row};
-use quorate_catalog::listed::{Listed, ListedDef};
 use quorate_catalog::references::{Referrer, Target};
 use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::routines::RoutineType;
-use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::triggers::TriggerFunction;
 use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef, extensions};
 use quorate_syntax::tokens::{is_space, is_word, tokenize, word};
 use quorate_types::PgType;
-use quorate_types::fulltext::dictionary::Dictionary;
 use quorate_types::names::{PUBLIC, QualifiedName};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -149,12 +146,7 @@ pub fn all(catalog: &CatalogSnapshot) -> Uses {
     }
     catalog.views().for_each(|def| add(def.id, of(catalog, &**def)));
     catalog.types().for_each(|def| add(def.id, of(catalog, &**def)));
-    let is_unaccent = |name: &QualifiedName| *name == QualifiedName::new(PG_CATALOG, "unaccent");
-    let removes_accents = |def: &ListedDef| match &def.body {
-        Listed::Configuration(all) => all.iter().flatten().any(is_unaccent),
-        body => matches!(body, Listed::Dictionary(Dictionary::Unaccent, _)),
-    };
-    if catalog.listed().any(removes_accents) {
+    if catalog.removes_accents() {
         add(id_of(catalog.database()), vec!["unaccent"]);
     }
     for def in catalog.routines() {
