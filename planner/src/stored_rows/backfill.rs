@@ -15,7 +15,7 @@ use quorate_catalog::row::{Decoding, RowLayout};
 use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, TableDef, describe_key};
 use quorate_ddl::bind::Build;
 use quorate_ddl::tables::copying::{CopyPlan, Origin};
-use quorate_rows::write::entries::{Entry, Row, entries_of, entry_of};
+use quorate_rows::write::entries::{Entry, Row, check_float_keys, entries_of, entry_of};
 use quorate_rows::write::row_ids::row_id;
 use quorate_rows::write::shape::Shape;
 use quorate_rows::{Detached, Run, Slot, supervised};
@@ -192,6 +192,10 @@ impl Backfill {
                 shape.add_parts(&mut row, &mut detached.frame).await?;
                 shape.check_parts(&row, &mut detached.frame).await?;
                 let entry = entry_of(&self.shape.bound.def, index, &row)?;
+                // A restore and a check take the rows as they are.
+                if catalog.is_some() && entry.pair.is_some() {
+                    check_float_keys(&self.shape.bound.def, index, &row)?;
+                }
                 let unique = entry.pair.as_ref().filter(|_| entry.is_unique);
                 if let Some((key, _)) = unique.filter(|(key, _)| !seen.insert(key.clone())) {
                     return Err(violation(catalog, index, key));
@@ -305,6 +309,10 @@ impl Copying {
                     .map_err(|error| of_column(error, &self.plan.finished.def))?;
                 shape.add_parts(&mut row, &mut new.frame).await?;
                 shape.check_parts(&row, &mut new.frame).await?;
+                let def = &self.plan.finished.def;
+                for index in def.indexes.iter().filter(|index| index.predicate.is_none()) {
+                    check_float_keys(def, index, &row)?;
+                }
                 ops.extend(
                     entries_of(&self.plan.finished, &row, &mut new.frame.arena)?
                         .into_iter()

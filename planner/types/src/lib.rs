@@ -45,6 +45,7 @@ pub mod encodings;
 pub mod enums;
 pub mod error;
 mod fields;
+pub mod float_arrays;
 pub mod fulltext;
 pub mod hash;
 pub mod interval_fields;

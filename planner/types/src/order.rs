@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use crate::array::have_one_layout;
 use crate::error::{SqlError, SqlResult};
+use crate::float_arrays::is_float_array;
 use crate::keyenc::{self, Datum};
 use crate::numeric::{Numeric, key_of};
 use crate::value::exact;
@@ -77,11 +78,25 @@ impl Comparator {
             }
             Self::Keys(ty) => {
                 let (mut a, mut b) = (Vec::new(), Vec::new());
-                keyenc::encode(left, ty, &mut a)?;
-                keyenc::encode(right, ty, &mut b)?;
+                encode_compared(left, ty, &mut a)?;
+                encode_compared(right, ty, &mut b)?;
                 a.cmp(&b)
             }
         })
+    }
+}
+
+/// Whether no function can tell equal values of a type apart.
+pub fn equals_are_identical(ty: PgType) -> bool {
+    !keyenc::is_lossy(ty) && !is_float_array(ty)
+}
+
+/// Appends a key that is the same for all equal values.
+#[inline]
+fn encode_compared(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
+    match ty {
+        PgType::Array(_) if is_float_array(ty) => keyenc::encode_part(value, ty, out),
+        _ => keyenc::encode(value, ty, out),
     }
 }
 
@@ -137,7 +152,7 @@ pub fn append_key(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult
     if let Datum::Bytes(bytes) = value {
         watchdog::progress(bytes.len());
     }
-    keyenc::encode(value, ty, out)
+    encode_compared(value, ty, out)
 }
 
 /// Appends a value as one part of a sort key.

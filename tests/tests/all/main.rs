@@ -77,6 +77,7 @@ mod quoting;
 mod readers;
 mod recovery;
 mod references;
+mod refused_values;
 mod releases;
 mod replication;
 mod restored_work;

@@ -16,7 +16,7 @@ use quorate_planner::catalog::meanings::{CHANGES, CURRENT, changed_word};
 use quorate_planner::catalog::sharding::{Buckets, ShardGroup};
 use quorate_planner::types::text::from_text;
 use quorate_planner::types::{PgType, Simple, keyenc};
-use quorate_proto::{MIXED_FORMAT_MIN, NEWEST_FORMAT};
+use quorate_proto::{Feature, MIXED_FORMAT_MIN, NEWEST_FORMAT};
 use quorate_tests::cluster::{self, Demo};
 use quorate_tests::wire::{Mode, Reply, Url, WireClient, message, put_cstr};
 use quorate_tests::{permit, root};
@@ -191,6 +191,13 @@ fn digest_like(results: &Results, recorded: &str) -> String {
     digest(results, calls.expect(recorded))
 }
 
+/// Whether a subject told -0 from 0 in an array. No plan uses the order of such keys, and the
+/// upgrade finds such comparisons by their types.
+fn compared_zeros(format: u32, subject: &str) -> bool {
+    !Feature::CorrectedValues.is_in(format)
+        && ["order real[]", "order double precision[]"].contains(&subject)
+}
+
 fn file_of(format: u32) -> PathBuf {
     root().join(format!("tests/meanings/format-{format}.txt"))
 }
@@ -267,7 +274,9 @@ async fn results_orders_routing_and_keys_are_those_of_every_release_or_are_liste
             let call = calls.get(subject).copied().or(former);
             if found.get(subject).is_some_and(|now| digest_like(now, wanted) == *wanted) {
                 held.insert(subject.clone());
-            } else if call.and_then(|sql| changed_word(*of, sql)).is_none() {
+            } else if call.and_then(|sql| changed_word(*of, sql)).is_none()
+                && !compared_zeros(*of, subject)
+            {
                 changed.push(format!("{subject} of format {of}"));
             }
         }

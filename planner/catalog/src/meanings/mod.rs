@@ -6,6 +6,7 @@
 //! that is not listed here.
 
 pub mod added;
+mod comparisons;
 
 use quorate_proto::Feature;
 use quorate_types::array::element_of;
@@ -115,11 +116,7 @@ pub const CHANGES: &[Change] = &[
         needs_collation: false,
     },
     // A value or a user's configuration can stand for any language, so the functions are listed.
-    Change {
-        format: Feature::Letters.format(),
-        words: SEARCHES,
-        needs_collation: false,
-    },
+    Change { format: Feature::Letters.format(), words: SEARCHES, needs_collation: false },
     Change { format: Feature::Letters.format(), words: &["lquery"], needs_collation: false },
     // The tz database is 2026f. A column can hold the name of any zone.
     Change {
@@ -219,6 +216,11 @@ impl CatalogSnapshot {
         };
         if let Some(word) = changed_in(sql) {
             return Some(word.to_owned());
+        }
+        if !Feature::CorrectedValues.is_in(format)
+            && let Some(what) = comparisons::changed_in(table, sql)
+        {
+            return Some(what.to_owned());
         }
         if !Feature::Letters.is_in(format)
             && (has_collation || self.locale().is_some())

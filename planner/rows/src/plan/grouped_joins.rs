@@ -9,8 +9,8 @@ use quorate_bind::tree::{
     AggregateCall, Col, Cols, ColumnInfo, CompareOp, Expr, JoinKind, Kind, Op, Rel, Subquery,
     SubqueryKind,
 };
-use quorate_types::PgType;
 use quorate_types::keyenc::{self, Datum};
+use quorate_types::{PgType, order};
 
 use super::barriers::is_harmless;
 use super::cost::Want;
@@ -54,7 +54,7 @@ fn key_of(condition: &Expr, inner: &Cols, outer: &Cols) -> Option<[Expr; 2]> {
     };
     let [key, value] = if reads_any(a, inner) { [a, b] } else { [b, a] };
     let are_alike = key.ty.is_integer() && value.ty.is_integer()
-        || key.ty == value.ty && keyenc::can_be_key(key.ty) && !keyenc::is_lossy(key.ty);
+        || key.ty == value.ty && keyenc::can_be_key(key.ty) && order::equals_are_identical(key.ty);
     (are_alike && inner.contains(&key.as_column()?) && outer.contains(&value.as_column()?))
         .then(|| [key.clone(), value.clone()])
 }

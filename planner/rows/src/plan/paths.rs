@@ -8,6 +8,7 @@ use quorate_bind::tree::{Cols, Expr, Kind, Table};
 use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState};
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
+use quorate_types::float_arrays::is_float_array;
 use quorate_types::order::Comparator;
 use quorate_types::{PgType, watchdog};
 
@@ -104,7 +105,7 @@ impl<'a, 'e> Finder<'a, 'e> {
 
     /// The expression by which a column of a key is ordered, if the query has it.
     pub fn ordered_part(&self, (id, key_type): KeyColumn) -> Option<Expr> {
-        let part = self.part(id)?;
+        let part = self.part(id).filter(|_| !is_float_array(key_type))?;
         let order = Collated::in_type(element_of(key_type).unwrap_or(key_type));
         Some(part.ordered_by(order.filter(|order| order.is_default())))
     }
@@ -151,7 +152,8 @@ impl<'a, 'e> Finder<'a, 'e> {
         let mut keys = Keys::default();
         let mut used = Vec::new();
         let mut combinations = 1.0;
-        for (column, part) in columns.iter().map_while(|key| Some((*key, self.part(key.0)?))) {
+        let columns = columns.iter().take_while(|(_, ty)| !is_float_array(*ty));
+        for (column, part) in columns.map_while(|key| Some((*key, self.part(key.0)?))) {
             let found = given.iter().filter(|parsed| self.estimator.asker.is_part(parsed.1, &part));
             let equal = found.filter_map(|parsed| Some((parsed.0, self.equal(parsed.2, &part)?)));
             let best = equal

@@ -134,7 +134,8 @@ fn passed(op: &Op, conditions: &mut Vec<Expr>, defined: &Cols) -> Vec<Vec<Expr>>
         let is_key = |col: &Col| {
             !defined.contains(col)
                 || keys.iter().any(|key| {
-                    key.as_column() == Some(*col) && !quorate_types::keyenc::is_lossy(key.ty)
+                    key.as_column() == Some(*col)
+                        && quorate_types::order::equals_are_identical(key.ty)
                 })
         };
         expr.columns().iter().all(is_key).then(|| expr.clone())

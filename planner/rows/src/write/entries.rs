@@ -5,6 +5,7 @@ use quorate_catalog::kv::WriteOp;
 use quorate_catalog::row::inverted;
 use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState, TableDef, row};
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::float_arrays::{has_unusual_bits, is_float_array};
 use quorate_types::keyenc::Datum;
 
 use super::Target;
@@ -114,6 +115,24 @@ pub(super) fn value_in<'r>(
 ) -> SqlResult<Datum<'r>> {
     let value = table.part_place(id).and_then(|place| row.get(place));
     value.map(Datum::borrowed).ok_or_else(|| SqlError::internal("a row without a part of its key"))
+}
+
+/// Refuses a row whose key in a unique index or an exclusion constraint would miss an equal one.
+pub fn check_float_keys(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlResult<()> {
+    if index.id != IndexId::PRIMARY && !index.is_declared_unique() && index.exclusion.is_none() {
+        return Ok(());
+    }
+    for column in index.columns.iter().filter_map(|part| table.part(part.column)) {
+        if is_float_array(column.ty)
+            && has_unusual_bits(&value_in(table, row, column.id)?, column.ty)?
+        {
+            let name = index.name.local();
+            let what = format!("-0 or a computed NaN in an array in the key \"{name}\"");
+            return Err(SqlError::unsupported(what)
+                .with_hint("Write 0 and 'NaN', or give the column the type numeric[]."));
+        }
+    }
+    Ok(())
 }
 
 /// The entry of a row in a secondary index. The row has passed `Shape::add_parts`.

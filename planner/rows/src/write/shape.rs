@@ -7,11 +7,12 @@ use quorate_catalog::features::needed_by_value;
 use quorate_catalog::{ColumnDef, IndexDef, IndexId, TableDef};
 use quorate_functions::vectors::Quantizer;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::float_arrays::is_float_array;
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
 use quorate_types::text::to_text;
 
-use super::entries::{Entry, Row};
+use super::entries::{Entry, Row, check_float_keys};
 use crate::eval::Program;
 use crate::host::Session;
 use crate::ops::{Builder, Reset, slots};
@@ -26,6 +27,8 @@ pub struct Shape {
     checks: Vec<(Program, Slot, String, CheckKind)>,
     parts: (Program, Vec<Slot>),
     stale_keys: Vec<IndexId>,
+    /// The indexes that have an array of floats.
+    float_keys: Vec<IndexId>,
     bound: Option<(Program, Slot)>,
     /// Keeps the quantizers of the vector indexes loaded, once a row has needed them.
     quantizers: Option<Vec<Arc<Quantizer>>>,
@@ -53,6 +56,14 @@ fn guarded_parts(RowShape { def, parts, .. }: &RowShape) -> Vec<Expr> {
     def.computed.iter().zip(parts).map(guarded).collect()
 }
 
+fn float_keys(table: &TableDef) -> Vec<IndexId> {
+    let has_floats = |index: &&IndexDef| {
+        let mut columns = index.columns.iter().filter_map(|part| table.part(part.column));
+        columns.any(|column| is_float_array(column.ty))
+    };
+    table.indexes.iter().filter(has_floats).map(|index| index.id).collect()
+}
+
 impl Shape {
     /// Compiles the expressions.
     pub fn new(builder: &mut Builder<'_>, shape: &RowShape) -> SqlResult<Self> {
@@ -72,6 +83,7 @@ impl Shape {
             checks,
             parts: builder.program(&guarded_parts(shape))?,
             stale_keys: shape.stale_keys.clone(),
+            float_keys: float_keys(&shape.def),
             quantizers: None,
             bound,
             untouched: None,
@@ -80,7 +92,12 @@ impl Shape {
 
     /// Refuses a new key in an index that cannot show whether the key is taken. `before` is empty
     /// for a new row.
-    pub(super) fn check_new_keys(&self, before: &[Entry], after: &[Entry]) -> SqlResult<()> {
+    pub(super) fn check_new_keys(
+        &self,
+        row: &Row,
+        before: &[Entry],
+        after: &[Entry],
+    ) -> SqlResult<()> {
         fn key_in(entries: &[Entry], index: IndexId) -> Option<&[u8]> {
             let entry = entries.iter().find(|entry| entry.index == index)?;
             entry.pair.as_ref().map(|(key, _)| &key[..])
@@ -88,6 +105,10 @@ impl Shape {
         let has_new_key = |id: &&IndexId| {
             key_in(after, **id).is_some_and(|key| key_in(before, **id) != Some(key))
         };
+        for index in self.float_keys.iter().filter(has_new_key).filter_map(|id| self.def.index(*id))
+        {
+            check_float_keys(&self.def, index, row)?;
+        }
         let Some(id) = self.stale_keys.iter().find(has_new_key) else { return Ok(()) };
         let index = self.def.indexes.iter().find(|index| index.id == *id);
         let name = index.map_or("", |index| index.name.local());

@@ -547,7 +547,7 @@ impl Writer {
         pending: &mut Pending,
     ) -> SqlResult<()> {
         self.show_key(&entries, frame);
-        self.leaves[leaf].shape.check_new_keys(&[], &entries)?;
+        self.leaves[leaf].shape.check_new_keys(&row, &[], &entries)?;
         pending.insert(&self.leaves[leaf].target, &row, entries, frame)?;
         self.leaves[leaf].usage.wrote(Figure::Inserts);
         pending.flush(frame.run()?).await?;
@@ -597,7 +597,7 @@ impl Writer {
         match (stays, &new) {
             (Some(row), _) => {
                 let after = self.leaves[leaf].stamped_entries(row, frame)?;
-                self.leaves[leaf].shape.check_new_keys(&before, &after)?;
+                self.leaves[leaf].shape.check_new_keys(row, &before, &after)?;
                 pending.stream_update(target, [&before, &after], frame.run()?)?;
                 if loses_plain_key([&before, &after]) {
                     frame.run()?.txn.lock_before_writing();
@@ -618,7 +618,7 @@ impl Writer {
                 let entries = self.leaves[*other].stamped_entries(row, frame)?;
                 note_vacated(key, Some(&entries), frame.run()?);
                 self.show_key(&entries, frame);
-                self.leaves[*other].shape.check_new_keys(&[], &entries)?;
+                self.leaves[*other].shape.check_new_keys(row, &[], &entries)?;
                 pending.insert(target, row, entries, frame)?;
                 self.leaves[*other].usage.wrote(Figure::Inserts);
             }

@@ -1,0 +1,32 @@
+//! What PostgreSQL accepts, and Quorate refuses because it would compare or restore it otherwise.
+
+use quorate_tests::{bank, shared};
+use tokio_postgres::Client;
+
+async fn assert_refused(client: &Client, statements: &[&str]) {
+    for sql in statements {
+        let error = client.batch_execute(sql).await.expect_err(sql);
+        let error = error.as_db_error().expect(sql);
+        assert_eq!(error.code().code(), "0A000", "{sql}: {error}");
+        assert!(error.hint().is_some(), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn a_unique_array_of_floats_has_no_negative_zero() {
+    let shared = shared::Database::create().await;
+    let client = bank::connect(&shared.url(0)).await.unwrap();
+    let setup = "CREATE TABLE keyed (a float8[] PRIMARY KEY, b float4[] UNIQUE);
+        INSERT INTO keyed VALUES ('{0,NaN}', '{0,NaN}');
+        CREATE TABLE plain (a float8[]); INSERT INTO plain VALUES ('{0}'), ('{-0}')";
+    client.batch_execute(setup).await.unwrap();
+    let refused = [
+        "INSERT INTO keyed VALUES ('{-0,NaN}', NULL)",
+        "INSERT INTO keyed VALUES ('{1}', '{-0,NaN}') ON CONFLICT DO NOTHING",
+        "UPDATE keyed SET b = '{-0}'",
+        "CREATE UNIQUE INDEX ON plain (a)",
+        "ALTER TABLE plain ADD PRIMARY KEY (a)",
+    ];
+    assert_refused(&client, &refused).await;
+    assert_eq!(client.execute("DELETE FROM keyed WHERE a = '{-0,NaN}'", &[]).await.unwrap(), 1);
+}
