@@ -5,8 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::array::element_of;
 use crate::collation::{Collated, Collation, language_tag};
-use crate::{Element, PgType, Simple};
+use crate::{Element, PgType, RowType, Simple};
 
 /// The locale that a database was created with.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -49,6 +50,12 @@ impl PgType {
             }
             _ => self.with_collation(order),
         }
+    }
+
+    /// Whether the values are or contain `jsonb`, whose keys do not follow a collation.
+    pub fn has_jsonb(self) -> bool {
+        element_of(self).unwrap_or(self) == Self::Jsonb
+            || RowType::within(self).is_some_and(|row| row.types().any(Self::has_jsonb))
     }
 
     /// The type of the values that [`Self::ordered_by`] has given this one.

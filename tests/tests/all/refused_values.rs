@@ -3,6 +3,8 @@
 use quorate_tests::{bank, shared};
 use tokio_postgres::Client;
 
+use crate::locales::database;
+
 async fn assert_refused(client: &Client, statements: &[&str]) {
     for sql in statements {
         let error = client.batch_execute(sql).await.expect_err(sql);
@@ -29,4 +31,21 @@ async fn a_unique_array_of_floats_has_no_negative_zero() {
     ];
     assert_refused(&client, &refused).await;
     assert_eq!(client.execute("DELETE FROM keyed WHERE a = '{-0,NaN}'", &[]).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn jsonb_is_not_ordered_by_bytes_under_a_locale() {
+    let shared = shared::Database::create().await;
+    let url = database(&shared.url(0), "refused_jsonb", "LOCALE 'en_US.UTF-8'").await;
+    let client = bank::connect(&url).await.unwrap();
+    let create = "CREATE TABLE ranged (j jsonb) PARTITION BY RANGE (j)";
+    assert_refused(&client, &[create, "SELECT max(ARRAY['1'::jsonb])"]).await;
+    let dump = format!(
+        r#"SET check_function_bodies = off; {create};
+        CREATE TABLE early PARTITION OF ranged FOR VALUES FROM (MINVALUE) TO ('"a"');
+        CREATE TABLE late PARTITION OF ranged FOR VALUES FROM ('"a"') TO (MAXVALUE)"#
+    );
+    client.batch_execute(&dump).await.unwrap();
+    client.batch_execute(r#"INSERT INTO ranged VALUES ('"B"')"#).await.unwrap();
+    assert_eq!(client.query(r#"SELECT FROM ranged WHERE j = '"B"'"#, &[]).await.unwrap().len(), 1);
 }

@@ -464,7 +464,11 @@ impl Binder<'_> {
     }
 
     /// The record of a call, with its arguments converted and the type of its result.
-    fn resolve(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<(Function, Vec<Expr>, PgType)> {
+    pub(super) fn resolve(
+        &mut self,
+        name: &str,
+        args: Vec<Expr>,
+    ) -> SqlResult<(Function, Vec<Expr>, PgType)> {
         let types: Vec<Arg> = args.iter().map(Expr::as_arg).collect();
         let Some(first) = REGISTRY.named(name).first() else {
             return Err(missing_function(name, &types));
@@ -526,7 +530,9 @@ impl Binder<'_> {
         if matches!(name, "greatest" | "least") {
             let plain = args[0].ty;
             self.ordered_together(&mut args)?;
-            if args[0].ty != plain {
+            if self.order_of_jsonb(plain).is_some() {
+                return self.extreme_by_keys(name, args).and_then(|of| self.convert(of, ty, false));
+            } else if args[0].ty != plain {
                 return self.convert(Expr::new(Kind::Call(function), args[0].ty, args), ty, false);
             }
         }

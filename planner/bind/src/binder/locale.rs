@@ -1,13 +1,15 @@
 //! Gives texts the type of their collation wherever they are ordered.
 
+use quorate_catalog::features::Feature;
 use quorate_functions::sort_keys::JSONB_KEY;
 use quorate_types::array::{array_of, element_of};
 use quorate_types::collation::{Collated, CollationId};
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::{PgType, RowType};
 
 use super::Binder;
 use super::derivation::mismatch;
+use super::sharing::share;
 use crate::tree::{AggregateCall, Col, Expr, Kind, SortKey};
 
 /// A value without the conversions that make it an argument or a sort key.
@@ -102,16 +104,34 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// What a query sorts a value by, if its type's own keys have another order than PostgreSQL's.
-    /// The expressions of indexes and generated columns keep that order.
+    /// The collation of the strings in a type's `jsonb`, unless its own keys have that order. A
+    /// stored expression keeps the order of bytes until the upgrade has reviewed it.
+    pub(super) fn order_of_jsonb(&self, ty: PgType) -> Option<Collated> {
+        let is_earlier = self.reader.is_fixed && !Feature::CorrectedValues.is_in(self.computed_in);
+        self.locale.filter(|_| !is_earlier && ty.has_jsonb())
+    }
+
+    /// What a value is sorted by, if its type's own keys have another order than PostgreSQL's.
     pub(super) fn sorted_by(&mut self, value: Expr) -> SqlResult<Expr> {
-        match (value.ty, self.locale) {
-            _ if self.reader.is_fixed => Ok(value),
-            (PgType::Jsonb, Some(order)) => {
-                self.plain_call(JSONB_KEY, vec![value, Expr::constant(String::new(), order.ty())])
-            }
-            _ => Ok(value),
-        }
+        let Some(order) = self.order_of_jsonb(value.ty) else { return Ok(value) };
+        self.plain_call(JSONB_KEY, vec![value, Expr::constant(String::new(), order.ty())])
+    }
+
+    /// `greatest` or `least` of values that need [`Self::sorted_by`]. It chooses among rows of a
+    /// key and a value.
+    pub(super) fn extreme_by_keys(&mut self, name: &str, values: Vec<Expr>) -> SqlResult<Expr> {
+        let ty = values[0].ty;
+        let keyed = |value: Expr| {
+            share(vec![value], |value| {
+                let key = self.sorted_by(value[0].clone())?;
+                let row = self.numbered_row(vec![key, value[0].clone()])?;
+                let is_null = value[0].clone().is_null();
+                Ok(Expr::new(Kind::Case, row.ty, vec![is_null, Expr::null(row.ty), row]))
+            })
+        };
+        let rows = values.into_iter().map(keyed).collect::<SqlResult<Vec<_>>>()?;
+        let (function, rows, row) = self.resolve(name, rows)?;
+        Ok(Expr::new(Kind::Field(1), ty, vec![Expr::new(Kind::Call(function), row, rows)]))
     }
 
     pub(super) fn ordered_keys(&mut self, keys: Vec<SortKey>) -> SqlResult<Vec<SortKey>> {
@@ -131,6 +151,10 @@ impl Binder<'_> {
     ) -> SqlResult<PgType> {
         let ("min" | "max", [value]) = (name, args) else { return Ok(ty) };
         self.check_has_order(value)?;
+        if self.order_of_jsonb(value.ty).is_some() {
+            return Err(SqlError::unsupported(format_args!("{name} of jsonb under a locale"))
+                .with_hint("Use ORDER BY with LIMIT 1."));
+        }
         let plain = value.ty;
         *value = self.ordered(std::mem::take(value))?;
         Ok(if value.ty == plain { ty } else { value.ty })

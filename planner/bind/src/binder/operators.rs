@@ -4,6 +4,7 @@ use quorate_functions::cast::{is_text, keeps_value};
 use quorate_functions::names::operator_function;
 use quorate_functions::resolve::was_text;
 use quorate_functions::resolve::{comparable, postgres, undefined_operator};
+use quorate_functions::sort_keys::JSONB_KEY;
 use quorate_functions::text::trigrams;
 use quorate_syntax::objects::parts_of_operator;
 use quorate_syntax::operators::is_no_operand;
@@ -564,7 +565,9 @@ impl<'a> Binder<'a> {
             }
         };
         let is_built_in = self.is_built_in(written, [&value, &Expr::null(element)]);
-        let Some(op) = comparison(symbol).filter(|_| is_built_in) else {
+        let needs_keys = !matches!(comparison(symbol), Some(CompareOp::Eq | CompareOp::Ne))
+            && [value.ty, element].into_iter().any(|ty| self.order_of_jsonb(ty).is_some());
+        let Some(op) = comparison(symbol).filter(|_| is_built_in && !needs_keys) else {
             return self.quantified_elements(value, written, array, is_all);
         };
         let stand_in = self.as_element_of(Expr::null(element), &array);
@@ -606,7 +609,9 @@ impl<'a> Binder<'a> {
             PgType::Unknown => {
                 // The element has the type that the operator gives to an untyped operand.
                 let test = self.apply(written, value.clone(), Expr::default())?;
-                let ty = untyped_operand(&test).unwrap_or(PgType::Text);
+                let is_keyed = test.args.first().is_some_and(|side| side.calls(JSONB_KEY));
+                let ty = if is_keyed { Some(value.ty) } else { untyped_operand(&test) };
+                let ty = ty.unwrap_or(PgType::Text);
                 self.convert(array, array_of(ty.without_modifier())?, false)?
             }
             _ => array,

@@ -18,6 +18,12 @@ pub(super) fn changed_in(table: &TableDef, sql: &str) -> Option<&'static str> {
     let reads = |test: fn(PgType) -> bool| {
         columns_of(sql).iter().filter_map(|name| table.column_named(name)).any(|of| test(of.ty))
     };
+    if table.locale.is_some()
+        && has(&ORDERS)
+        && (text.contains("jsonb") || reads(PgType::has_jsonb))
+    {
+        return Some("the order of jsonb");
+    }
     let makes_floats = || {
         has(&["real[]", "precision[]"])
             || has_word(&text, "array") && reads(|ty| matches!(ty, PgType::Float4 | PgType::Float8))

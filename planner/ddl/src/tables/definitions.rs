@@ -1,11 +1,11 @@
-//! Definitions that PostgreSQL refuses and earlier releases have stored. Dumps may have them.
+//! Definitions that are refused, and that earlier releases have stored. Dumps may have them.
 
 use std::ops::ControlFlow;
 
 use quorate_catalog::TableDef;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{columns_of, parse, quoted};
-use quorate_catalog::partitions::{Bound, Edge};
+use quorate_catalog::partitions::{Bound, Edge, Strategy};
 use quorate_catalog::triggers::{Timing, TriggerDef};
 use quorate_syntax::names::folded;
 use quorate_syntax::walk;
@@ -39,7 +39,7 @@ impl DdlOp {
     /// Checks what a bound statement defines, unless it is part of a dump.
     ///
     /// # Errors
-    /// Those of PostgreSQL.
+    /// Those of PostgreSQL, and `0A000`.
     pub fn check_definition(&self, build: &Build<'_>) -> SqlResult<()> {
         match self {
             Self::Table(TableOp::Create { name, .. }) if build.catalog.is_taken(name) => Ok(()),
@@ -117,14 +117,27 @@ fn check_partition_key(table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
             return Err(invalid("cannot use generated column in partition key")
                 .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
         }
-        if columns.iter().any(|name| quoted(name) == *key) {
+        let named = columns.iter().find(|name| quoted(name) == *key);
+        if let Some(name) = named {
+            table.column_named(name).map_or(Ok(()), |of| check_key_order(table, of.ty, build))?;
             continue;
         }
         let ty = build.type_of(table, (key, Role::PartitionKey.place()), NOT_IMMUTABLE)?;
         check_not_record(ty, &format!("partition key column {number}"))?;
+        check_key_order(table, ty, build)?;
         if columns.is_empty() {
             return Err(invalid("cannot use constant expression as partition key"));
         }
+    }
+    Ok(())
+}
+
+/// The bounds of partitions are compared by their keys, and those of `jsonb` follow no locale.
+fn check_key_order(table: &TableDef, ty: PgType, build: &Build<'_>) -> SqlResult<()> {
+    let is_ranged = table.partitioning.as_ref().is_some_and(|by| by.strategy == Strategy::Range);
+    if is_ranged && ty.has_jsonb() && build.catalog.default_order().is_some() {
+        return Err(SqlError::unsupported("PARTITION BY RANGE of jsonb under a locale")
+            .with_hint("Partition by a text or a number from the document."));
     }
     Ok(())
 }

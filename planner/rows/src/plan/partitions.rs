@@ -28,7 +28,10 @@ impl Finder<'_, '_> {
             let name = &keyed.column(*id)?.name;
             let column = self.table.def.column_named(name)?;
             let key = parent.column_named(name)?;
-            Some((column.id, parent.bound_type(column.ty, key.is_bytewise())))
+            // Rows are routed by the locale, which the keys of `jsonb` do not follow.
+            let is_ranged = matches!(keyed.partition_of.as_ref()?.bound, Bound::Range(..));
+            let has_other_order = is_ranged && parent.locale.is_some() && column.ty.has_jsonb();
+            (!has_other_order).then(|| (column.id, parent.bound_type(column.ty, key.is_bytewise())))
         };
         let columns: Vec<_> =
             keyed.partition_of.as_ref()?.columns.iter().map(of_partition).collect::<Option<_>>()?;
