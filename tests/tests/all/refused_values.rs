@@ -49,3 +49,15 @@ async fn jsonb_is_not_ordered_by_bytes_under_a_locale() {
     client.batch_execute(r#"INSERT INTO ranged VALUES ('"B"')"#).await.unwrap();
     assert_eq!(client.query(r#"SELECT FROM ranged WHERE j = '"B"'"#, &[]).await.unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn a_partition_key_names_no_objects() {
+    let shared = shared::Database::create().await;
+    let client = bank::connect(&shared.url(0)).await.unwrap();
+    let refused = [
+        "CREATE TABLE t (r regclass) PARTITION BY LIST (r)",
+        "CREATE TABLE t (r regtype[]) PARTITION BY RANGE ((r[1]))",
+    ];
+    assert_refused(&client, &refused).await;
+    client.batch_execute("CREATE TABLE t (k int, r regclass) PARTITION BY LIST (k)").await.unwrap();
+}

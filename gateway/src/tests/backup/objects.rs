@@ -435,7 +435,8 @@ async fn copied_rows_name_the_copies_of_their_objects() {
         assert_eq!(to.ok(query).await, expected, "{query}");
     }
 
-    from.ok("CREATE TABLE p (id regclass) PARTITION BY LIST (id);
+    from.ok("SET check_function_bodies = off;
+        CREATE TABLE p (id regclass) PARTITION BY LIST (id);
         CREATE TABLE p0 PARTITION OF p DEFAULT")
         .await;
     let refused = from.refused("CREATE DATABASE other TEMPLATE quorate").await;

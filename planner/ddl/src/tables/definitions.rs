@@ -11,6 +11,7 @@ use quorate_syntax::names::folded;
 use quorate_syntax::walk;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::relations::Named;
 use sqlparser::ast::Expr;
 
 use super::bind::resulting_table;
@@ -116,6 +117,12 @@ fn check_partition_key(table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
         if let Some(column) = read.find(|column| column.generated.is_some()) {
             return Err(invalid("cannot use generated column in partition key")
                 .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+        }
+        let mut read = columns.iter().filter_map(|name| table.column_named(name));
+        if let Some(column) = read.find(|column| Named::is_within(column.ty)) {
+            return Err(SqlError::unsupported(format_args!("a partition key of type {}", column.ty))
+                .with_detail("Objects get other oids in a restore and in a copy of the database.")
+                .with_hint("Store the object's name in a text column, and partition by that."));
         }
         let named = columns.iter().find(|name| quoted(name) == *key);
         if let Some(name) = named {
