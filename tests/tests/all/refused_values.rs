@@ -61,3 +61,20 @@ async fn a_partition_key_names_no_objects() {
     assert_refused(&client, &refused).await;
     client.batch_execute("CREATE TABLE t (k int, r regclass) PARTITION BY LIST (k)").await.unwrap();
 }
+
+#[tokio::test]
+async fn a_collation_has_the_case_rules_of_its_ctype_or_is_refused() {
+    let shared = shared::Database::create().await;
+    let client = bank::connect(&shared.url(0)).await.unwrap();
+    let refused = [
+        "CREATE COLLATION c1 (lc_collate = 'en_US.UTF-8', lc_ctype = 'C')",
+        "CREATE COLLATION c1 (lc_collate = 'C', lc_ctype = 'tr_TR.UTF-8')",
+    ];
+    assert_refused(&client, &refused).await;
+    let create = "CREATE COLLATION c1 (lc_collate = 'C', lc_ctype = 'en_US.UTF-8');
+        CREATE COLLATION c2 (lc_collate = 'C.UTF-8', lc_ctype = 'POSIX');
+        CREATE COLLATION c3 (lc_collate = 'de_DE.UTF-8', lc_ctype = 'en_US.UTF-8')";
+    client.batch_execute(create).await.unwrap();
+    let probe = "SELECT (SELECT lower('É' COLLATE c1)) || (SELECT lower('É' COLLATE c2))";
+    assert_eq!(client.query_one(probe, &[]).await.unwrap().get::<_, &str>(0), "éÉ");
+}

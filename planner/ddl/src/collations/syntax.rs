@@ -3,7 +3,7 @@
 use quorate_catalog::names::reader::{DropOptions, ReadObjects, Reader};
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_syntax::tokens::is_word;
-use quorate_types::collation::{BYTEWISE, Collation};
+use quorate_types::collation::{BYTEWISE, CaseRules, Collation};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
@@ -41,6 +41,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
     let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     let mut locale = None;
+    let mut ctype = None;
     let mut is_icu = false;
     let mut is_deterministic = true;
     for (name, value) in given {
@@ -53,13 +54,17 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
             ("deterministic", value) => {
                 is_deterministic = text::from_text(value, PgType::Bool)? == Datum::Bool(true);
             }
-            ("lc_ctype" | "version", _) => {}
+            ("lc_ctype", value) => ctype = Some(value),
+            ("version", _) => {}
             _ => {
                 return Err(SqlError::syntax(format!(
                     "collation attribute \"{name}\" not recognized"
                 )));
             }
         }
+    }
+    if let (Some(order), Some(ctype), false) = (locale, ctype, is_icu) {
+        locale = Some(with_case_rules(order, CaseRules::of_system(ctype))?);
     }
     match locale.filter(|_| !is_icu || given.iter().any(|(name, _)| name == "locale")) {
         None => invalid("parameter \"locale\" must be specified"),
@@ -72,6 +77,17 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
             None => Err(SqlError::unsupported("this collation of the operating system")
                 .with_hint("Use provider = icu.")),
         },
+    }
+}
+
+/// The locale of the C library that has the order of another one, and some case rules.
+fn with_case_rules(order: &str, rules: CaseRules) -> SqlResult<&str> {
+    match rules {
+        _ if rules == CaseRules::of_system(order) => Ok(order),
+        CaseRules::Ascii if BYTEWISE.contains(&order) => Ok("C"),
+        CaseRules::Unicode if BYTEWISE.contains(&order) => Ok("C.UTF-8"),
+        _ => Err(SqlError::unsupported("an LC_CTYPE with other case rules than LC_COLLATE's")
+            .with_hint("Give both the same locale, and put COLLATE on what changes the case.")),
     }
 }
 

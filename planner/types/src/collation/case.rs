@@ -57,7 +57,7 @@ impl CaseRules {
     }
 
     /// The rules of an `LC_CTYPE`.
-    fn of_system(locale: &str) -> Self {
+    pub fn of_system(locale: &str) -> Self {
         match Bytewise::named(locale) {
             Some(bytewise) => bytewise.case_rules(),
             None if TURKIC.contains(&&*language_of(locale)) => Self::Turkic,
