@@ -78,3 +78,22 @@ async fn a_collation_has_the_case_rules_of_its_ctype_or_is_refused() {
     let probe = "SELECT (SELECT lower('É' COLLATE c1)) || (SELECT lower('É' COLLATE c2))";
     assert_eq!(client.query_one(probe, &[]).await.unwrap().get::<_, &str>(0), "éÉ");
 }
+
+#[tokio::test]
+async fn citext_needs_the_case_rules_of_unicode() {
+    let shared = shared::Database::create().await;
+    let statements = [
+        "CREATE EXTENSION citext",
+        "CREATE TABLE u (c citext)",
+        "ALTER TABLE t ADD c citext[]",
+        "ALTER TABLE t ALTER n TYPE citext",
+    ];
+    let url = database(&shared.url(0), "refused_citext", "LOCALE 'C'").await;
+    let client = bank::connect(&url).await.unwrap();
+    client.batch_execute("CREATE TABLE t (n text)").await.unwrap();
+    assert_refused(&client, &statements).await;
+    client.batch_execute("SET check_function_bodies = off").await.unwrap();
+    for sql in statements {
+        client.batch_execute(sql).await.expect(sql);
+    }
+}

@@ -2,6 +2,7 @@
 //! one.
 
 pub(crate) mod change;
+mod citext;
 pub(crate) mod members;
 mod rights;
 pub mod syntax;

@@ -42,6 +42,7 @@ impl DdlOp {
     /// # Errors
     /// Those of PostgreSQL, and `0A000`.
     pub fn check_definition(&self, build: &Build<'_>) -> SqlResult<()> {
+        self.check_citext(build.catalog)?;
         match self {
             Self::Table(TableOp::Create { name, .. }) if build.catalog.is_taken(name) => Ok(()),
             Self::Table(TableOp::Create { columns, partitioning, partition_of, .. }) => {
@@ -120,9 +121,12 @@ fn check_partition_key(table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
         }
         let mut read = columns.iter().filter_map(|name| table.column_named(name));
         if let Some(column) = read.find(|column| Named::is_within(column.ty)) {
-            return Err(SqlError::unsupported(format_args!("a partition key of type {}", column.ty))
-                .with_detail("Objects get other oids in a restore and in a copy of the database.")
-                .with_hint("Store the object's name in a text column, and partition by that."));
+            return Err(SqlError::unsupported(format_args!(
+                "a partition key of type {}",
+                column.ty
+            ))
+            .with_detail("Objects get other oids in a restore and in a copy of the database.")
+            .with_hint("Store the object's name in a text column, and partition by that."));
         }
         let named = columns.iter().find(|name| quoted(name) == *key);
         if let Some(name) = named {
