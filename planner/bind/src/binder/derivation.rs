@@ -65,7 +65,14 @@ impl Binder<'_> {
         };
         // The executors follow the type.
         match CollationId::in_type(expr.ty) {
-            Some(typed) if typed != derived.collation => Derived::new(typed, Origin::Implicit),
+            Some(typed) if typed != derived.collation => {
+                // A column with "C" has got the type of another operand.
+                let is_overruled = expr.kind == Kind::Cast { is_explicit: false }
+                    && derived.origin == Origin::Implicit
+                    && derived.collation.bytewise().is_some();
+                let rival = is_overruled.then_some(derived.collation);
+                Derived { rival, ..Derived::new(typed, Origin::Implicit) }
+            }
             _ => derived,
         }
     }

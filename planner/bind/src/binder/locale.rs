@@ -90,7 +90,7 @@ impl Binder<'_> {
 
     /// Values of one type in the type in which they are compared with each other.
     pub(super) fn ordered_together(&mut self, values: &mut [Expr]) -> SqlResult<()> {
-        let collation = self.common_collation(&*values).collation;
+        let collation = self.needed_collation(&*values, "string comparison")?;
         let mut first_row = None;
         for value in values {
             self.check_has_order(value)?;

@@ -10,6 +10,7 @@ use quorate_syntax::objects::parts_of_operator;
 use quorate_syntax::operators::is_no_operand;
 use quorate_syntax::spelling::SYMMETRIC;
 use quorate_types::array::{array_of, element_of};
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
@@ -265,7 +266,10 @@ impl<'a> Binder<'a> {
         let mut both = [value, pattern];
         self.prefer_explicit(&mut both)?;
         super::collations::check_deterministic(both.each_ref())?;
-        let collation = self.needed_collation(&both, "a pattern")?;
+        let collation = match symbol.ends_with("~~") {
+            true => self.common_collation(&both).collation,
+            false => self.needed_collation(&both, "a pattern")?,
+        };
         let [value, pattern] = both;
         let ignores_case = symbol.ends_with('*') || value.ty == CITEXT;
         // The blanks at the end of a `char(n)` count in the value, but not in the pattern.
@@ -314,6 +318,8 @@ impl<'a> Binder<'a> {
         let mut both = [side(left)?, side(right)?];
         if matches!(symbol, "<" | "<=" | ">" | ">=") {
             self.ordered_together(&mut both)?;
+        } else if Collated::in_type(ty).is_some_and(|text| !text.collation().is_deterministic) {
+            self.needed_collation(&both, "string comparison")?;
         }
         Ok(both)
     }

@@ -85,8 +85,8 @@ impl Derived {
         Self::new(bytewise.map_or(CollationId::Default, CollationId::Bytewise), origin)
     }
 
-    /// The collation of a construct with both operands. Between implicit ones, that of a language
-    /// takes precedence over the order of bytes.
+    /// The collation of a construct with both operands. In a conflict between a language and the
+    /// order of bytes, the language comes first: stored definitions follow it.
     #[must_use]
     pub fn merged(self, other: Self) -> Self {
         let is_typed = |derived: Self| {
@@ -94,18 +94,23 @@ impl Derived {
         };
         let rank = |derived: Self| (derived.origin, is_typed(derived));
         if rank(self) != rank(other) {
-            return if rank(self) > rank(other) { self } else { other };
+            let (first, second) =
+                if rank(self) > rank(other) { (self, other) } else { (other, self) };
+            let rival = (first.origin == second.origin).then_some(second.collation);
+            return Self { rival: first.rival.or(rival), ..first };
         }
         let differs = self.origin > Origin::Weak && self.collation != other.collation;
-        Self { rival: self.rival.or(differs.then_some(other.collation)).or(other.rival), ..self }
+        Self { rival: differs.then_some(other.collation).or(self.rival).or(other.rival), ..self }
     }
 
     /// The collation of a column or a subquery that has the expression's value.
     #[must_use]
     pub fn of_column(self) -> Self {
         match self.rival {
-            Some(_) => Self::default(),
-            None => Self::new(self.collation, self.origin.min(Origin::Implicit)),
+            Some(rival) if rival.typed().is_some() || self.collation.typed().is_none() => {
+                Self::default()
+            }
+            _ => Self::new(self.collation, self.origin.min(Origin::Implicit)),
         }
     }
 }
