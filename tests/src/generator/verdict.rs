@@ -54,7 +54,7 @@ pub const FREEDOMS: &[Freedom] = &[
     CONSTANT_KEYS,
 ];
 
-/// `SELECT abs(1) + 1 GROUP BY ROLLUP (abs(1))`
+/// `SELECT coalesce(1, a) + 1 FROM t GROUP BY ROLLUP (coalesce(1, a))`
 pub const CONSTANT_KEYS: Freedom = Freedom {
     name: "an expression around a key of ROLLUP that has constants",
     reason: "PostgreSQL 15 looks for keys after it has worked constants out, and so by its plan",

@@ -1,5 +1,6 @@
 //! `GROUP BY`: the keys and grouping sets, and the check that nothing else is read above them.
 
+use quorate_catalog::routines::Volatility;
 use quorate_functions::row_ids::CTID;
 use quorate_types::PgType;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
@@ -26,6 +27,14 @@ fn too_many_sets<T>() -> SqlResult<T> {
         SqlState::STATEMENT_TOO_COMPLEX,
         format!("too many grouping sets present (maximum {SETS_MAX})"),
     )
+}
+
+/// Whether an expression has the same value in every statement.
+fn is_constant(expr: &Expr) -> bool {
+    expr.volatility() == Volatility::Immutable
+        && !expr.contains(&|part| {
+            matches!(part.kind, Kind::Column(_) | Kind::Param(_) | Kind::Subquery(_))
+        })
 }
 
 impl Binder<'_> {
@@ -118,14 +127,15 @@ impl Binder<'_> {
             if self.is_input(key).unwrap_or(true) {
                 continue;
             }
-            while keys.iter().any(|other| list.outputs[*other].expr == list.outputs[place].expr)
-                && list.outputs[place].expr.ty != PgType::Unknown
-            {
-                let output = &mut list.outputs[place].expr;
-                *output =
-                    Expr::new(Kind::Cast { is_explicit: true }, output.ty, vec![output.clone()]);
-            }
+            set_apart(&mut list.outputs, place, &keys);
             keys.push(place);
+        }
+        // A constant is a key only in the output that is named as one.
+        for place in (0..list.outputs.len()).filter(|place| !keys.contains(place)) {
+            let Output { name, expr } = &list.outputs[place];
+            if is_constant(expr) && keys.iter().all(|key| list.outputs[*key].name != *name) {
+                set_apart(&mut list.outputs, place, &keys);
+            }
         }
     }
 
@@ -169,13 +179,14 @@ impl Binder<'_> {
         }))
     }
 
-    /// Groups the rows, and makes the expressions above read the groups' columns. `first_cte` is
-    /// the first `WITH` query that was bound within them.
+    /// Groups the rows, and makes the expressions above read the groups' columns. Only the `listed`
+    /// ones, which are outputs and sort keys, can be a constant key. `first_cte` is the first
+    /// `WITH` query that was bound within them.
     pub(super) fn aggregated(
         &mut self,
         rel: Rel,
         Grouping { keys, sets }: Grouping,
-        above: Vec<&mut Expr>,
+        [listed, above]: [Vec<&mut Expr>; 2],
         first_cte: usize,
     ) -> SqlResult<Rel> {
         let keys: Vec<(Col, Expr)> =
@@ -189,9 +200,8 @@ impl Binder<'_> {
         let mut direct: Vec<Expr> = direct.map(|(_, value)| value.clone()).collect();
         let mut ungrouped = None;
         let mut grouped = |part: &Expr| {
-            if let Some((col, key)) = keys.iter().find(|(_, key)| {
-                key == part && !matches!(key.kind, Kind::Const(_)) | (sets.len() > 1)
-            }) {
+            if let Some((col, key)) = keys.iter().find(|(_, key)| key == part && !is_constant(key))
+            {
                 return Some(Expr::column(*col, key.ty));
             }
             let col = part.as_column().filter(|col| inputs.contains(col))?;
@@ -206,6 +216,12 @@ impl Binder<'_> {
             calls.extend(known.is_none().then_some((column, call)));
             Some(Expr::column(column, part.ty))
         };
+        for expr in listed {
+            match keys.iter().find(|(_, key)| sets.len() > 1 && *key == *expr) {
+                Some((col, key)) => *expr = Expr::column(*col, key.ty),
+                None => expr.replace(&mut grouped),
+            }
+        }
         above.into_iter().for_each(|expr| expr.replace(&mut grouped));
         direct.iter_mut().for_each(|value| value.replace(&mut grouped));
         if let Some(col) = ungrouped {
@@ -276,6 +292,16 @@ impl Binder<'_> {
             }
         }
         dependent
+    }
+}
+
+/// Makes an output differ from some others, without changing its value.
+fn set_apart(outputs: &mut [Output], place: usize, others: &[usize]) {
+    while others.iter().any(|other| outputs[*other].expr == outputs[place].expr)
+        && outputs[place].expr.ty != PgType::Unknown
+    {
+        let output = &mut outputs[place].expr;
+        *output = Expr::new(Kind::Cast { is_explicit: true }, output.ty, vec![output.clone()]);
     }
 }
 

@@ -223,13 +223,13 @@ impl Binder<'_> {
                 rel,
                 take_sets(&mut sets, grouping.keys.iter().flat_map(Expr::columns).collect()),
             );
-            let mut above: Vec<&mut Expr> =
-                values_of(&mut list.outputs).chain(&mut having).chain(&mut qualify).collect();
-            above.extend(finish.order.iter_mut().map(|key| &mut key.expr));
-            above.extend(finish.distinct.iter_mut().flat_map(|(keys, _)| keys));
+            let mut listed: Vec<&mut Expr> = values_of(&mut list.outputs).collect();
+            listed.extend(finish.order.iter_mut().map(|key| &mut key.expr));
+            listed.extend(finish.distinct.iter_mut().flat_map(|(keys, _)| keys));
+            let mut above: Vec<&mut Expr> = having.iter_mut().chain(&mut qualify).collect();
             above.extend(sets.iter_mut().flat_map(|call| &mut call.args));
             above.extend(windows.iter_mut().flat_map(Op::exprs_mut));
-            rel = self.aggregated(rel, grouping, above, first_cte)?;
+            rel = self.aggregated(rel, grouping, [listed, above], first_cte)?;
             rel = rel.filter(having.map(Expr::conjuncts).unwrap_or_default());
         }
         self.level().sets = sets;
