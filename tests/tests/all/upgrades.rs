@@ -44,6 +44,17 @@ fn assert_logged(demo: &Demo, rebuilt: &[&str], others: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_with_accents_documents_and_zeros_of_format_46_are_rebuilt() {
+    let _permit = permit::light().await;
+    let (demo, _folder) = upgraded("format-46-values").await;
+    let log = demo.log();
+    let is_rebuilt = |index: &str| log.contains(&format!("{index} is rebuilt"));
+    let changed = ["by_plain_name", "by_words", "by_late_doc", "by_no_weight"];
+    assert!(changed.into_iter().all(is_rebuilt), "{log}");
+    assert!(!["by_weights", "by_small_name"].into_iter().any(is_rebuilt), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routines_keep_their_callees_and_only_changed_indexes_are_rebuilt() {
     let _permit = permit::light().await;
     let (demo, _folder) = upgraded("format-23-meanings").await;

@@ -1,0 +1,1 @@
+../format-47/ask.sql

@@ -1,0 +1,1 @@
+-- Release 0.14.0 ran the make.sql of format-47.
