@@ -9,6 +9,8 @@ use quorate_tests::cluster::{self, Cluster, Options};
 use quorate_tests::process::wait_until_async;
 use quorate_tests::{bank, permit};
 
+use crate::groups::text;
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn output_of(arguments: &[&str]) -> String {
@@ -67,4 +69,37 @@ async fn a_held_format_refuses_newer_features_until_the_node_restarts_without_it
     cluster.restart_with(0, plain);
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     client.batch_execute(policy).await.expect("it waits for the format");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_keys_whose_comparisons_have_changed_wait_for_format_47() {
+    let _permit = permit::light().await;
+    let mut options = Options::replicated(1, 1);
+    options.args.extend(["--max-format", "46"].map(String::from));
+    let cluster = Cluster::start(options).await;
+    let first = bank::connect(&cluster.url(0)).await.expect("it answers");
+    text(&first, "CREATE DATABASE english LOCALE 'en_US.UTF-8'").await;
+    let client = bank::connect(&cluster.database_url(0, "english")).await.expect("it answers");
+    let conditions = [
+        ("status IN ('a', 'b') AND price > 0", ""),
+        ("price IN (1, 2) AND price BETWEEN 0 AND 9", ""),
+        ("id > 0 AND doc->>'deleted' IS NULL", ""),
+        ("(doc->>'v')::int >= 2 AND (doc->'v')::int < 9", ""),
+        ("doc->'v' = '2' AND doc->>'v' > '1' AND doc ? 'v'", ""),
+        ("weights[1] > 0 AND cardinality(weights) = 1 AND weights IS NOT NULL", ""),
+        ("doc->'v' > '1'", "55000"),
+        ("greatest(doc, doc->'v') IS NOT NULL", "55000"),
+        ("weights <> '{0}'", "55000"),
+        ("ARRAY[price] IS DISTINCT FROM ARRAY[-price]", "55000"),
+    ];
+    for (number, (condition, code)) in conditions.into_iter().enumerate() {
+        let columns = "id int PRIMARY KEY, status text, price float8, doc jsonb, weights float8[]";
+        text(&client, &format!("CREATE TABLE t{number} ({columns})")).await;
+        let index = format!("CREATE UNIQUE INDEX ON t{number} (status) WHERE {condition}");
+        text(&client, &index).await;
+        let row = r#"(1, 'a', 1, '{"v": 2}', '{1}')"#;
+        let inserted = client.batch_execute(&format!("INSERT INTO t{number} VALUES {row}")).await;
+        let found = inserted.err().map(|error| bank::sqlstate(&error)).unwrap_or_default();
+        assert_eq!(found, code, "{condition}");
+    }
 }
