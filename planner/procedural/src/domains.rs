@@ -63,7 +63,7 @@ impl Activation {
     }
 
     /// Checks the fields of a result, unless they come from columns that have their domains. Only
-    /// an SQL function converts a NULL, and not one that an outer join has put into a column.
+    /// an SQL function converts a NULL, and not one that may have the domain's type already.
     pub async fn check_result(
         &mut self,
         fields: &[Datum<'static>],
@@ -75,7 +75,7 @@ impl Activation {
             let column = of.get(*place);
             let known = column.and_then(|column| column.domain).map(|id| id.oid());
             let checks_null = compiled.def.language == Language::Sql
-                && column.is_some_and(|column| column.table_oid == 0);
+                && column.is_some_and(|column| !column.may_have_domain);
             if known != field.domain.as_ref().map(|domain| domain.oid)
                 && (checks_null || !value.is_null())
             {

@@ -140,6 +140,32 @@ impl Binder<'_> {
         Ok(Expr::new(Kind::Let(Scope::Domain), ty, vec![value, body]))
     }
 
+    /// The same for a value that has the domain's type already, and may be a NULL from a join.
+    pub(super) fn kept_in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
+        let checked = self.in_domain(value.clone(), domain)?;
+        if !may_refuse_null(domain, self.context.catalog) {
+            return Ok(checked);
+        }
+        let ty = value.ty;
+        Ok(Expr::new(Kind::Case, ty, vec![value.is_null(), Expr::null(ty), checked]))
+    }
+
+    /// Whether a value comes from more than constants and scalar arguments. It may then be a NULL
+    /// that has the type of a domain without having passed it.
+    pub(super) fn may_have_domain(&self, value: &Expr) -> bool {
+        value.contains(&|part| match &part.kind {
+            Kind::Column(col) => self.facts.get(col.index()).is_none_or(|of| of.may_have_domain),
+            Kind::Param(place) => {
+                element_of(part.ty).is_some()
+                    || self.inputs.get(*place).is_some_and(|input| input.field.is_some())
+            }
+            Kind::Field(_) | Kind::Routine(_) | Kind::Subquery(_) | Kind::Let(Scope::Domain) => {
+                true
+            }
+            _ => false,
+        })
+    }
+
     /// The domain of a column, of a cast, or of the result of a routine.
     pub(super) fn domain_of(&self, expr: &Expr) -> Option<ObjectId> {
         let catalog = self.context.catalog;

@@ -176,6 +176,8 @@ struct Facts {
     is_indeterminate: bool,
     /// Whether its values are `xmin`, or are computed from it.
     has_versions: bool,
+    /// Whether its type may be a domain in PostgreSQL, even if no domain is known.
+    may_have_domain: bool,
 }
 
 /// The state of binding one statement.
@@ -408,7 +410,8 @@ impl<'a> Binder<'a> {
             let column = OutColumn::new(name, self.declared_type(expr));
             let domain = self.domain_of(expr);
             let collation = self.kept_collation(expr);
-            OutColumn { table_oid, column_no, domain, collation, ..column }
+            let may_have_domain = self.may_have_domain(expr);
+            OutColumn { table_oid, column_no, domain, may_have_domain, collation, ..column }
         };
         outputs.iter().map(column).collect()
     }
@@ -512,6 +515,7 @@ impl<'a> Binder<'a> {
             is_collated: false,
             is_indeterminate: false,
             has_versions: false,
+            may_have_domain: true,
             collation,
         });
         col
@@ -526,6 +530,7 @@ impl<'a> Binder<'a> {
         let derived = self.collation_of(expr);
         let is_indeterminate = self.is_indeterminate(expr);
         self.facts[col.index()].has_versions = self.has_versions(expr);
+        self.facts[col.index()].may_have_domain = self.may_have_domain(expr);
         let facts = &mut self.facts[col.index()];
         facts.collation = derived.of_column();
         facts.is_collated = derived.origin == quorate_types::collation::Origin::Explicit;

@@ -92,10 +92,16 @@ impl Binder<'_> {
         if let (true, Some(alias)) = (is_scalar && outputs[0][0].name == own_name, alias) {
             outputs[0][0].name = folded(alias.name);
         }
+        let gives_row =
+            |arg: &Expr| matches!(arg.kind, Kind::Routine(_)) && RowType::in_type(arg.ty).is_some();
+        let is_routine = calls.iter().flat_map(|call| &call.args).any(gives_row);
         let (mut values, mut columns) = (Vec::new(), Vec::new());
         for Output { name, mut expr } in outputs.into_iter().flatten() {
             if let Some((_, domain)) = domains.iter().find(|(column, _)| *column == name) {
-                expr = self.in_domain(expr, domain)?;
+                expr = match is_routine {
+                    true => self.kept_in_domain(expr, domain)?,
+                    false => self.in_domain(expr, domain)?,
+                };
             }
             let col = expr.as_column().unwrap_or_else(|| self.column_for(&name, &expr));
             values.extend(expr.as_column().is_none().then_some((col, expr)));

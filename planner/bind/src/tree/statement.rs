@@ -148,6 +148,8 @@ pub struct OutColumn {
     pub column_no: i16,
     /// The domain that its values are known to belong to.
     pub domain: Option<ObjectId>,
+    /// Whether a NULL in it may have the type of a domain without having passed it.
+    pub may_have_domain: bool,
     /// The collation of its texts.
     pub collation: CollationId,
     /// What keeps the type, if it is an anonymous row.
@@ -165,6 +167,7 @@ impl OutColumn {
             table_oid: 0,
             column_no: 0,
             domain: None,
+            may_have_domain: true,
             collation,
             lease,
         }
