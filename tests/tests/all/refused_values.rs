@@ -93,7 +93,9 @@ async fn citext_needs_the_case_rules_of_unicode() {
     client.batch_execute("CREATE TABLE t (n text)").await.unwrap();
     assert_refused(&client, &statements).await;
     client.batch_execute("SET check_function_bodies = off").await.unwrap();
-    for sql in statements {
+    client.batch_execute(statements[0]).await.unwrap();
+    client.batch_execute("RESET check_function_bodies").await.unwrap();
+    for sql in &statements[1..] {
         client.batch_execute(sql).await.expect(sql);
     }
 }

@@ -19,9 +19,7 @@ fn is_citext(ty: &NewType) -> bool {
 impl DdlOp {
     fn adds_citext(&self, catalog: &CatalogSnapshot) -> bool {
         match self {
-            Self::Extension(ExtensionOp::Create(new)) => {
-                new.name == "citext" && catalog.extension("citext").is_none()
-            }
+            Self::Extension(ExtensionOp::Create(new)) => new.name == "citext",
             Self::Table(TableOp::Create { name, columns, .. }) => {
                 columns.iter().any(|column| is_citext(&column.ty)) && !catalog.is_taken(name)
             }
@@ -37,12 +35,13 @@ impl DdlOp {
     }
 
     /// Refuses the extension, and a new column of its type, where other letters would be equal.
+    /// A database that has the extension goes on using it.
     pub(crate) fn check_citext(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
         let has_other_rules = matches!(
             CaseRules::of_database(catalog.locale()),
             CaseRules::Ascii | CaseRules::Turkic | CaseRules::Icu("az" | "lt" | "tr")
         );
-        if has_other_rules && self.adds_citext(catalog) {
+        if has_other_rules && catalog.extension("citext").is_none() && self.adds_citext(catalog) {
             return Err(SqlError::unsupported("citext under the case rules of this database")
                 .with_hint(
                     "Create the database with LC_CTYPE 'C.UTF-8', or use text with an index on \
