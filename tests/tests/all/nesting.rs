@@ -389,6 +389,17 @@ async fn read_committed_heeds_what_others_commit_between_its_statements() {
     assert_eq!(mine.answer("DELETE FROM parent WHERE CURRENT OF c").await, "40001");
     mine.run("ROLLBACK").await;
 
+    // No lock may fall on a row that the policies keep the role from changing.
+    mine.run(
+        "GRANT ALL ON parent TO pg_monitor; ALTER TABLE parent ENABLE ROW LEVEL SECURITY;
+        CREATE POLICY seen ON parent FOR SELECT USING (true)",
+    )
+    .await;
+    mine.run(&format!("{begin}; SET LOCAL ROLE pg_monitor")).await;
+    mine.run("DECLARE c CURSOR FOR SELECT v FROM parent; FETCH c").await;
+    assert_eq!(mine.answer("UPDATE parent SET v = '' WHERE CURRENT OF c").await, "0A000");
+    mine.run("ROLLBACK").await;
+
     other.run("SELECT lo_from_bytea(7, 'abcd')").await;
     mine.run(&format!("{begin}; SELECT lo_open(7, 262144)")).await;
     assert_eq!(mine.answer("SELECT loread(0, 1)").await, "\\x61 (1)");

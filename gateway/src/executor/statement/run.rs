@@ -112,6 +112,7 @@ impl Executor {
         self.lock_unless_repeatable(&plan).await?;
         if let Some((cursor, table)) = &plan.current_of {
             let (key, scan) = self.cursors.current(cursor, table)?;
+            scan.check_policies(table, self.privileges().role, self.txn.running()?)?;
             params.push(Box::pin(scan.find(key, self.txn.running()?)).await?);
         }
         if plan.shows_statistics {
