@@ -26,6 +26,7 @@ use crate::bulk::sources::{Reader, Scan};
 use crate::bulk::{self, Page, Transformation};
 use crate::cluster::Cluster;
 use crate::sequences::Sequences;
+use crate::sequences::restarted::Restarted;
 use crate::{jobs, sequences};
 
 pub(super) fn rows_of(table: &TableDef) -> Unread {
@@ -169,11 +170,20 @@ impl Backfiller {
     }
 
     /// The session values for evaluating expressions over rows.
-    fn values(&self, catalog: &Arc<CatalogSnapshot>, author: Author) -> Arc<SessionValues> {
+    fn values(
+        &self,
+        block: Option<(&Arc<Txn>, &Restarted)>,
+        catalog: &Arc<CatalogSnapshot>,
+        author: Author,
+    ) -> Arc<SessionValues> {
         let Author { role, style, session } = author;
         let access =
             sequences::Access::new(self.sequences.clone(), catalog.clone(), Arc::default(), role)
                 .with_temporary_schema(session.map(temporary_schema));
+        let access = match block {
+            Some((txn, restarted)) => access.after_restarts(txn, restarted),
+            None => access,
+        };
 
         Arc::new(SessionValues {
             sequences: Some(Arc::new(access)),
@@ -226,22 +236,22 @@ impl Backfiller {
     }
 
     /// Does the work of a change. Within the transaction of a `block`, the table has no other
-    /// writers.
+    /// writers, and defaults use the counters of the sequences that the block has restarted.
     pub(crate) async fn fill(
         &self,
-        block: Option<&Arc<Txn>>,
+        block: Option<(&Arc<Txn>, &Restarted)>,
         catalog: &Arc<CatalogSnapshot>,
         work: Work,
         author: Author,
     ) -> Result<(), SqlError> {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
         check_under_way(table, work)?;
-        let reader = block.map_or(Reader::Newest(&self.kv), Reader::In);
+        let reader = block.map_or(Reader::Newest(&self.kv), |(txn, _)| Reader::In(txn));
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let done = Arc::new(finished(catalog, work, self.kv.clock().now())?);
             let new = done.table_by_id(table.id).ok_or_else(gone)?;
             let copying = self.planner.copying(table, new, &done)?;
-            let rewriting = Rewriting { copying, session: self.values(&done, author) };
+            let rewriting = Rewriting { copying, session: self.values(block, &done, author) };
             self.write(before, reader, rewriting).await?;
             return self.validate(table, &done, reader, author).await;
         }

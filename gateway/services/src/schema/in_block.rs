@@ -210,6 +210,9 @@ impl SchemaChanger {
         let is_online =
             change.work.is_some_and(|work| block.pending.validates_online(op, work.table()));
         block.pending.add(block.txn, recorded, &change)?;
+        let changed = change.sequences.iter().filter_map(|id| catalog.sequence_by_id(*id));
+        let restarted = changed.filter(|def| change.writes.iter().any(|w| w.key == def.key()));
+        restarted.for_each(|def| block.pending.restarted.add(def.id));
         let CatalogView { whole, base, .. } = &block.pending.view;
         let placements = whole.new_binding_placements(change.objects(), &base.catalog);
         Box::pin(self.place_ahead(Some(block.txn), placements)).await?;
@@ -229,9 +232,6 @@ impl SchemaChanger {
         let is_shared = !change.is_temporary(op.temporary().is_some(), &catalog);
         pending.needs_barrier |= is_shared && change.version > catalog.version();
         pending.is_shared |= is_shared && !change.writes.is_empty();
-        let changed = change.sequences.iter().filter_map(|id| catalog.sequence_by_id(*id));
-        let restarted = changed.filter(|def| change.writes.iter().any(|w| w.key == def.key()));
-        restarted.for_each(|def| pending.restarted.add(def.id));
         pending.sequences.extend(change.sequences);
         Ok((change.notices, !change.writes.is_empty()))
     }
@@ -293,15 +293,16 @@ impl SchemaChanger {
         }
         let is_alone = block.holds.count() == 0 && !pending.is_shared(id);
         let txn = if is_alone { block.txn.clone() } else { Arc::new(block.txn.seeing_now()) };
+        let restarted = &pending.restarted;
         let fill = async {
             if let Some(build) = index_build(&catalog, work, block.session) {
                 self.jobs.builds_index(build);
             }
-            match self.backfiller.fill(Some(&txn), &catalog, work, author).await {
+            match self.backfiller.fill(Some((&txn, restarted)), &catalog, work, author).await {
                 // The scan has met a write that may have preceded it.
                 Err(error) if is_online && error.sqlstate == SqlState::SERIALIZATION_FAILURE => {
                     let txn = Arc::new(block.txn.seeing_now_for_sure().await);
-                    self.backfiller.fill(Some(&txn), &catalog, work, author).await
+                    self.backfiller.fill(Some((&txn, restarted)), &catalog, work, author).await
                 }
                 done => done,
             }
