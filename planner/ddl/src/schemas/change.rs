@@ -243,6 +243,10 @@ fn rename(
         });
     };
     check_new(catalog, to)?;
+    if to == PUBLIC {
+        return Err(SqlError::unsupported("renaming a schema to public")
+            .with_hint("Create the schema public, and move the objects there with SET SCHEMA."));
+    }
     let is_inside = |object: &QualifiedName| object.schema() == name;
     if catalog.types().any(|def| is_inside(&def.name)) {
         return Err(SqlError::unsupported("renaming a schema that has types"));
