@@ -133,7 +133,7 @@ impl Executor {
             Box::pin(self.check_database_statement(&bound, database)).await?;
         }
         if op.temporary().is_some() {
-            self.restriction.check_lasting("create temporary table")?;
+            self.check_may_create_temporary()?;
         }
         Box::pin(self.check_other_large_objects(&bound)).await?;
         Box::pin(self.settle_large_objects(op)).await?;
@@ -200,6 +200,15 @@ impl Executor {
         self.admin().warn_of_constraints(&before).await;
         Box::pin(self.warn_of_setting(op)).await;
         Ok(done)
+    }
+
+    /// An element of `CREATE SCHEMA` gets this far if it is a view over a temporary relation.
+    fn check_may_create_temporary(&self) -> Result<(), SqlError> {
+        if self.situation.is_element {
+            let message = "cannot create temporary relation in non-temporary schema";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        self.restriction.check_lasting("create temporary table")
     }
 
     /// Makes a table's first constraints bind, and refuses those that no node meets. A dump says
