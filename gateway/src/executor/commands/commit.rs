@@ -363,6 +363,10 @@ impl Executor {
         if notifies {
             Box::pin(self.channels.after_commit(&notifications)).await;
         }
+        if left.is_err() {
+            // Only the announcement has failed, so the error must find nothing to undo.
+            self.transaction_ended(true);
+        }
         left
     }
 
