@@ -33,6 +33,7 @@ use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::injected_bugs::Bug;
 
 use crate::Gateway;
+use crate::executor::{Executor, Hello, Situation};
 
 struct NoSql;
 
@@ -396,6 +397,40 @@ async fn a_commit_that_ended_unknown_holds_off_a_schema_change_until_it_is_settl
     assert!(runtime::within(NOT_YET, store.barrier(1)).await.is_none(), "a copy may come");
     cluster.nodes[&1].set_fault(None);
     runtime::within(SOON, store.barrier(1)).await.expect("it is settled").unwrap();
+}
+
+async fn run_all(session: &mut Executor, text: &str) -> Result<(), SqlError> {
+    for statement in session.split(text)? {
+        let ready = session.prepare(statement, &[]).await?;
+        drop(session.run(&ready, Vec::new(), Situation::default()).await?);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_commit_that_is_not_announced_keeps_the_state_of_its_session() {
+    let cluster = cluster(1, &[1]);
+    let (user, database) = (String::from("t"), cluster.gateway.database().to_owned());
+    let hello = Hello { user, database, settings: Vec::new() };
+    let mut session = Executor::open(cluster.gateway.clone(), hello).unwrap();
+    let block = "BEGIN; SET application_name = 'kept'; DECLARE held CURSOR WITH HOLD FOR SELECT 1;
+        CREATE TABLE t (a int)";
+    run_all(&mut session, block).await.unwrap();
+    let mut is_committed = false;
+    cluster.nodes[&1].set_fault(Some(Box::new(move |body| match body {
+        Body::Read(_) | Body::Scan(_) if is_committed => FaultKind::LoseRequest,
+        Body::Commit(commit) => {
+            is_committed |= commit.writes.iter().any(|write| catalog_span().contains(&write.key));
+            FaultKind::Pass
+        }
+        _ => FaultKind::Pass,
+    })));
+    let error = run_all(&mut session, "COMMIT").await.unwrap_err();
+    assert!(error.message.starts_with("the change is committed"), "{error}");
+    session.fail();
+    cluster.nodes[&1].set_fault(None);
+    assert_eq!(session.settings.get("application_name").unwrap(), "kept");
+    run_all(&mut session, "CLOSE held").await.unwrap();
 }
 
 /// The barrier also waits if the client disconnected in the middle of the commit.
