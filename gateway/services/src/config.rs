@@ -74,6 +74,8 @@ pub const BRIEF_STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 pub const ROLL_CALL_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often a roll call looks whether a silent node is fenced off.
 pub const ROLL_CALL_FENCE_INTERVAL: Duration = Duration::from_secs(1);
+/// How soon it looks if the node was fenced off before. A node that is back answers first.
+pub const ROLL_CALL_FENCE_GRACE: Duration = Duration::from_millis(20);
 /// How long a manual split or unsplit of one range may take.
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to list its jobs.

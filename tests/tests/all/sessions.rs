@@ -275,6 +275,10 @@ async fn no_report_leaves_out_a_running_node_unasked() {
     );
     assert_eq!(refusals, ["57P03"; 4]);
     assert_eq!([partial, after_setval], ["0", "0"]);
+    // Nor does each of them wait a second for it.
+    text(&loader, "SET statement_timeout = '30s'").await;
+    let each = "SELECT count(pg_blocking_pids(n)) FROM generate_series(1, 32) n";
+    assert_eq!(text(&loader, each).await, "32");
 
     // Without a majority, no fence is known.
     cluster.kill(1);

@@ -157,6 +157,11 @@ impl LockService {
         host.grantors().await.is_ok_and(|grantors| !grantors.members.contains(&node))
     }
 
+    /// Whether a node was a member and not fenced off when this gateway last listed them.
+    pub fn was_unfenced(&self, node: NodeId) -> bool {
+        self.host().is_some_and(|host| host.last_members().contains(&node))
+    }
+
     /// Keeps the sessions that have locks now from committing: while this gateway was fenced off,
     /// others have taken locks without asking it.
     pub fn invalidate(&self) {

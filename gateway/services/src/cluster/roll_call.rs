@@ -9,7 +9,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{node_request, node_response};
 use quorate_proto::{CallError, NodeId};
 
-use crate::config::{ROLL_CALL_FENCE_INTERVAL, ROLL_CALL_RETRY_PAUSE};
+use crate::config::{ROLL_CALL_FENCE_GRACE, ROLL_CALL_FENCE_INTERVAL, ROLL_CALL_RETRY_PAUSE};
 
 /// The outcome of a roll call. A node whose process has ended, or that is fenced off (rule N5), is
 /// in neither list.
@@ -81,10 +81,11 @@ async fn answer_of(
 
 /// Returns, without an answer, once a node is known to be fenced off.
 async fn fenced(kv: &KvClient, node: NodeId) -> Option<node_response::Body> {
-    loop {
+    let was_unfenced = kv.table_locks.was_unfenced(node);
+    let first = if was_unfenced { ROLL_CALL_FENCE_INTERVAL } else { ROLL_CALL_FENCE_GRACE };
+    runtime::pause(first).await;
+    while !kv.table_locks.is_fenced_off(node).await {
         runtime::pause(ROLL_CALL_FENCE_INTERVAL).await;
-        if kv.table_locks.is_fenced_off(node).await {
-            return None;
-        }
     }
+    None
 }
