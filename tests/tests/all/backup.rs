@@ -228,6 +228,9 @@ async fn a_restored_table_refers_to_the_tables_that_exist_or_fails() {
     let unmatched = differences(r#"UPDATE "Buyers" SET id = 2; DROP TABLE orders"#, &restore).await;
     assert!(unmatched.contains("NOT VALID"), "{unmatched}");
     orphan().await;
+    let retyped = r#"DROP TABLE orders; ALTER TABLE "Buyers" ALTER id TYPE text"#;
+    let retyped = differences(retyped, &restore).await;
+    assert!(retyped.contains("orders_buyer_fkey"), "{retyped}");
     let alone = differences(r#"DROP TABLE orders, "Buyers""#, &restore).await;
     assert!(alone.contains("refers to does not exist"), "{alone}");
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use quorate_planner::catalog::tables::ForeignKeyDef;
 use quorate_planner::catalog::tables::foreign_keys::key_index;
+use quorate_planner::catalog::tables::key_types::KeyTypes;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::ddl::constraints::print::foreign_key_to;
 use quorate_planner::error::{SqlError, SqlState};
@@ -137,7 +138,15 @@ impl Restores {
         for link in links {
             let Some(key) = &link.key else { continue };
             let (catalog, name) = whole.beside(&link.table);
-            let sought = (catalog.expect_table(&name)?, Violation::Orphan(key));
+            let child = catalog.expect_table(&name)?;
+            // Only here do the types of both tables have the ids of this cluster.
+            let parent = catalog.table_by_id(key.parent);
+            if parent.is_some_and(|parent| KeyTypes::of(key, child, parent).is_err()) {
+                let difference = link.warning("refers to a column of an incompatible type");
+                violated.push(difference.with_hint("Restore the tables together."));
+                continue;
+            }
+            let sought = (child, Violation::Orphan(key));
             let txn = Reader::Newest(&self.kv).txn();
             let found = self.planner.violations(sought, &catalog, txn, 1);
             if !jobs::unless_canceled(found).await?.is_empty() {
