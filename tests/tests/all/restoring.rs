@@ -64,6 +64,22 @@ async fn a_backup_of_tables_does_not_hide_that_of_the_cluster() {
     let (_demo, client) = start().await;
     let (folder, url) = place();
     text(&client, "CREATE TABLE big AS SELECT 1 AS n; CREATE TABLE small AS SELECT 1 AS n").await;
+
+    // A backup of an earlier release may follow one of the cluster if it lacks nothing.
+    let followed = async || {
+        let (folder, url) = place();
+        text(&client, &format!("BACKUP INTO {url}")).await;
+        text(&client, &format!("BACKUP TABLE big, small INTO {url}")).await;
+        edit_manifest(&backups(folder.path())[1], |json| json["named"] = serde_json::Value::Null);
+        (folder, format!("RESTORE FROM {url}"))
+    };
+    let (_complete, complete) = followed().await;
+    text(&client, "CREATE VIEW v AS SELECT 1 AS n").await;
+    let (_lacking, lacking) = followed().await;
+    text(&client, "DROP VIEW v; DROP TABLE big, small").await;
+    assert_eq!(refusal(&client, &lacking).await, "55000");
+    text(&client, &complete).await;
+
     let whole = timestamp_of(&client, &format!("BACKUP INTO {url}")).await;
     text(&client, "UPDATE small SET n = 2").await;
     let part = timestamp_of(&client, &format!("BACKUP TABLE small INTO {url}")).await;

@@ -179,13 +179,33 @@ fn has_more(other: &Manifest, chosen: &Manifest) -> bool {
         return false;
     }
     let lacks = |name: &QualifiedName| chosen.table_definitions().all(|table| table.name != *name);
-    other.is_whole() == Some(true)
-        || match &other.named {
-            Some(names) => names.iter().any(lacks),
-            None => {
-                other.table_definitions().any(|of| of.partition_of.is_none() && lacks(&of.name))
-            }
-        }
+    if other.is_whole() == Some(true)
+        && (chosen.is_whole().is_some()
+            || other.cluster != chosen.cluster
+            || other.has_state_of_cluster()
+            || !defined_ids(other).is_subset(&defined_ids(chosen)))
+    {
+        return true;
+    }
+    match other.named.as_ref().filter(|names| !names.is_empty()) {
+        Some(names) => names.iter().any(lacks),
+        None => other.table_definitions().any(|of| of.partition_of.is_none() && lacks(&of.name)),
+    }
+}
+
+/// The objects of a backup other than its tables.
+fn defined_ids(manifest: &Manifest) -> BTreeSet<ObjectId> {
+    let all = &manifest.definitions;
+    let mut ids = BTreeSet::new();
+    ids.extend(all.types.iter().map(|def| def.id));
+    ids.extend(all.collations.iter().map(|def| def.id));
+    ids.extend(all.sequences.iter().map(|sequence| sequence.definition.id));
+    ids.extend(all.views.iter().map(|def| def.id));
+    ids.extend(all.schemas.iter().map(|def| def.id));
+    ids.extend(all.roles.iter().map(|def| def.id));
+    ids.extend(all.routines.iter().map(|def| def.id));
+    ids.extend(all.listed.iter().map(|def| def.id));
+    ids
 }
 
 /// Whether another backup shows that a table which the chosen one lacks existed in its time. The

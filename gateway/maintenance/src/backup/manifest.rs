@@ -205,13 +205,17 @@ impl Manifest {
     /// Whether the backup is of the whole cluster. That of an earlier release shows it only by
     /// something that no backup of tables has.
     pub fn is_whole(&self) -> Option<bool> {
+        let is_shown = self.tables.is_empty() || self.has_state_of_cluster();
+        self.named.as_ref().map(Vec::is_empty).or(is_shown.then_some(true))
+    }
+
+    /// Whether the backup has something that no backup of tables has.
+    pub(super) fn has_state_of_cluster(&self) -> bool {
         let Definitions { roles, access, system, .. } = &self.definitions;
-        let has_more_than_tables = self.tables.is_empty()
-            || !(self.tokens.is_empty() && self.schedules.is_empty() && system.is_empty())
+        !(self.tokens.is_empty() && self.schedules.is_empty() && system.is_empty())
             || !self.subscriptions.is_empty()
             || roles.iter().any(|role| role.can.login)
-            || access.iter().any(|row| !matches!(row.on, On::Object(_)));
-        self.named.as_ref().map(Vec::is_empty).or(has_more_than_tables.then_some(true))
+            || access.iter().any(|row| !matches!(row.on, On::Object(_)))
     }
 
     /// Whether the backup is known to be of another cluster than this one.
