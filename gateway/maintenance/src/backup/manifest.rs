@@ -212,7 +212,9 @@ impl Manifest {
     /// Whether the backup has something that no backup of tables has.
     pub(super) fn has_state_of_cluster(&self) -> bool {
         let Definitions { roles, access, system, .. } = &self.definitions;
-        !(self.tokens.is_empty() && self.schedules.is_empty() && system.is_empty())
+        !self.tokens.is_empty()
+            || !self.schedules.is_empty()
+            || !system.is_empty()
             || !self.subscriptions.is_empty()
             || roles.iter().any(|role| role.can.login)
             || access.iter().any(|row| !matches!(row.on, On::Object(_)))
