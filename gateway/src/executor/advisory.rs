@@ -281,7 +281,9 @@ impl Advisory {
     pub fn is_in_doubt(&self) -> bool {
         let known = {
             let state = self.state.lock();
-            if state.counts.is_empty() || Bug::HeldLocksUnchecked.is_injected() {
+            let is_untimed =
+                Bug::HeldLocksUnchecked.is_injected() || Bug::StaleLocksClaimed.is_injected();
+            if state.counts.is_empty() || is_untimed {
                 return false;
             }
             if state.lost.is_some() {
