@@ -191,8 +191,8 @@ fn digest_like(results: &Results, recorded: &str) -> String {
     digest(results, calls.expect(recorded))
 }
 
-/// Whether a subject told -0 from 0 in an array. No plan uses the order of such keys, and the
-/// upgrade finds such comparisons by their types.
+/// Whether a recorded order is that of float arrays before format 47, where -0 differed from 0.
+/// No plan uses the order of such keys, and the upgrade finds such comparisons by their types.
 fn compared_zeros(format: u32, subject: &str) -> bool {
     !Feature::CorrectedValues.is_in(format)
         && ["order real[]", "order double precision[]"].contains(&subject)
