@@ -76,6 +76,11 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
+        crate_folder: "planner/upgrade",
+        may_use: &["ddl", "bind", "catalog", "syntax", "types", "txn", "proto"],
+        knows_nothing_of: WITHOUT_DATAFUSION,
+    },
+    Arrow {
         crate_folder: "planner/commands",
         may_use: &["ddl", "bind", "catalog", "syntax", "types"],
         knows_nothing_of: WITHOUT_DATAFUSION,
@@ -88,6 +93,7 @@ const ARROWS: &[Arrow] = &[
     Arrow {
         crate_folder: "planner",
         may_use: &[
+            "upgrade",
             "procedural",
             "commands",
             "ddl",

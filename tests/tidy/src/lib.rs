@@ -10,6 +10,7 @@ pub mod circles;
 pub mod dialect;
 pub mod documents;
 pub mod fields;
+pub mod formats;
 pub mod lengths;
 pub mod packing;
 pub mod releases;

@@ -6,7 +6,7 @@ use quorate_tidy::documents::KnownTests;
 use quorate_tidy::source::{RustFile, rust_files};
 use quorate_tidy::{
     ALLOWED_PATH, Allowed, Source, arrows, assert_none, circles, dialect, documents, fields,
-    lengths, packing, releases, root, rules, sources, text, unrun,
+    formats, lengths, packing, releases, root, rules, sources, text, unrun,
 };
 
 static SOURCES: LazyLock<Vec<Source>> =
@@ -89,6 +89,11 @@ fn tests_quoted_in_the_documents_exist() {
 #[test]
 fn the_documents_have_the_release_and_the_format_of_the_program() {
     assert_none(&releases::outdated_releases(&SOURCES));
+}
+
+#[test]
+fn only_the_migration_knows_old_formats() {
+    assert_none(&formats::old_formats(&RUST, &allowed()));
 }
 
 /// The most files in a circle of a crate that is not listed below.
