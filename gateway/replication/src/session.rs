@@ -322,7 +322,6 @@ impl SlotAccess for SessionSlots {
         txn: Option<Arc<dyn KvTxn>>,
     ) -> BoxFuture<'static, SqlResult<u64>> {
         Box::pin(async move {
-            self.slots.cluster.require(Feature::Replication).await?;
             match txn {
                 Some(txn) => {
                     self.count_write();

@@ -116,19 +116,9 @@ pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
     Ok(Arc::new(Sealed::of_node(place)?))
 }
 
-/// Whether a URL asks for the credentials of the node's platform.
-pub fn has_implicit_credentials(url: &str) -> bool {
-    Url::parse(url).is_ok_and(|url| url.query() == Some(objects::IMPLICIT))
-}
-
 /// Whether a URL names a directory of the node that opens it.
 pub fn is_local(url: &str) -> bool {
     Url::parse(url).is_ok_and(|url| url.scheme() == "file")
-}
-
-/// Whether a URL names a store other than a folder or S3.
-pub fn is_of_other_cloud(url: &str) -> bool {
-    Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "gs" | "azure"))
 }
 
 /// The folders of all backups, the oldest first, including interrupted ones.

@@ -21,7 +21,7 @@ use crate::s3::SingleDeletes;
 use crate::{Store, azure, google, s3};
 
 /// The query of a URL that asks for the platform's credentials.
-pub(crate) const IMPLICIT: &str = "auth=implicit";
+const IMPLICIT: &str = "auth=implicit";
 /// How long one request to an object store may take, including its file.
 const OBJECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a failing request to an object store is retried.

@@ -108,7 +108,7 @@ impl DdlOp {
 }
 
 /// Refuses to let a permanent table or type begin to store rows of a temporary table. A backup
-/// would lack that table, and could not be restored. One of an earlier release may do so already.
+/// would lack that table, and could not be restored. One that does so already may go on.
 fn check_rows_last(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<()> {
     let of_table = |def: &TableDef| {
         Vec::from_iter(def.columns.iter().flat_map(|column| catalog.tables_in(column.ty)))

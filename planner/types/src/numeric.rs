@@ -614,16 +614,6 @@ pub fn key_of(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.len().saturating_sub(2)]
 }
 
-/// Whether the bytes of a value hold more than 76 digits, the limit of formats before 23.
-pub fn is_long(bytes: &[u8]) -> bool {
-    let (exponent, scale) = match *bytes {
-        [TAG_POSITIVE, high, low, .., a, b] => ([high, low], [a, b]),
-        [TAG_NEGATIVE, high, low, .., a, b] => ([!high, !low], [a, b]),
-        _ => return false,
-    };
-    i32::from(u16::from_be_bytes(exponent)) - 0x8000 + i32::from(u16::from_be_bytes(scale)) > 76
-}
-
 fn negative_root() -> SqlError {
     SqlError::new(
         SqlState::INVALID_ARGUMENT_FOR_POWER,
@@ -673,18 +663,6 @@ mod tests {
         let mut out = Vec::new();
         value.write(&mut out);
         String::from_utf8(out).expect("ASCII")
-    }
-
-    #[test]
-    fn a_value_is_long_from_77_digits_on() {
-        let digits = "9".repeat(75);
-        for sign in ["", "-"] {
-            let long = |text: String| is_long(&n(&format!("{sign}{text}")).to_bytes());
-            assert!(!long(format!("{digits}.0")) && !long(format!("0.000{digits}1")));
-            assert!(long(format!("{digits}.00")) && long(format!("0.000{digits}10")));
-            assert!(!long("0".into()) && !long("1e75".into()) && !long("infinity".into()));
-            assert!(long("1e76".into()) && long("1e100000".into()));
-        }
     }
 
     #[test]

@@ -125,7 +125,7 @@ impl Request<'_> {
         }
         let reads = Vec::from_iter(names.iter().rev().map(|name| readable(self.store, name)));
         let mut others = futures::stream::iter(reads).buffered(READS_MAX);
-        // Only a proof may keep the history of an earlier release from being restored.
+        // Only a proof may keep the history of a backup that may be whole from being restored.
         let needs_proof = self.moment.is_some() && chosen.is_whole().is_none();
         let mut later = BTreeSet::new();
         while let Some(other) = others.try_next().await? {

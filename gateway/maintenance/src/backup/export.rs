@@ -18,7 +18,7 @@ use quorate_planner::catalog::databases::selection::with_descendants;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::{Feature, OLDEST_FORMAT, Timestamp};
+use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::catalog::CatalogStore;
@@ -238,9 +238,7 @@ impl Backups {
         let mut others = read_definitions(&txn, &catalog).await?;
         let mut folding = Vec::new();
         if !tables.is_empty() {
-            if Feature::Letters.is_in(cluster_format) {
-                folding = others.folding_databases();
-            }
+            folding = others.folding_databases();
             others.only_for(&definitions.iter().collect::<Vec<_>>());
         }
         let folder = store::name(timestamp);
@@ -259,7 +257,7 @@ impl Backups {
             named: Some(tables.to_vec()),
             base: base.as_ref().map(|base| (base.folder.clone(), base.length)),
             schedules: if tables.is_empty() { self.schedules.list().await? } else { Vec::new() },
-            subscriptions: match tables.is_empty() && Feature::Subscriptions.is_in(cluster_format) {
+            subscriptions: match tables.is_empty() {
                 true => quorate_services::subscriptions::saved(&txn, &catalog).await?,
                 false => Vec::new(),
             },

@@ -17,7 +17,7 @@ use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::parse::{Differences, Restored};
 use quorate_planner::plan::Planner;
 use quorate_planner::stored_rows::renumbered::Renumbered;
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 use quorate_services::cluster::Cluster;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
@@ -55,8 +55,6 @@ pub(super) struct Import {
     pub(super) marker: RestoreMarker,
     /// The whole catalog as it will be after the restore, in which index expressions are bound.
     catalog: Arc<CatalogSnapshot>,
-    /// Whether the cluster's format has ingestions.
-    ingests: bool,
     oids: Arc<NewOids>,
     /// The number of table rows written.
     written: AtomicU64,
@@ -181,7 +179,6 @@ impl Restores {
         url: &str,
         upto: Option<Timestamp>,
     ) -> Result<((Summary, Vec<SqlError>), Vec<LeftLink>), SqlError> {
-        self.cluster.require(Feature::Parts).await?;
         let mut left = Vec::new();
         Ok((self.restore_from(store::open(url)?, wanted, url, upto, &mut left).await?, left))
     }
@@ -260,7 +257,6 @@ impl Restores {
             timestamp,
             marker,
             catalog,
-            ingests: self.cluster.has(Feature::Ingestion).await?,
             oids,
             written: AtomicU64::new(0),
         });
@@ -370,7 +366,7 @@ impl Import {
     /// Prepares a table's load. Rows that cannot be renumbered stay as they are, with a warning.
     pub(super) fn load(&self, table: &TableDef) -> Arc<TableLoad> {
         let renumbered = Renumbered::new(table, &self.oids).ok().flatten();
-        TableLoad::new(&self.restores.kv, table, self.ingests, renumbered)
+        TableLoad::new(&self.restores.kv, table, renumbered)
     }
 
     /// Fills the tables, and returns the number of their rows.

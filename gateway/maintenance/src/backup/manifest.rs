@@ -67,14 +67,14 @@ pub struct Manifest {
     pub tables: Vec<TableBackup>,
     /// The commit tokens, if the backup covers the whole cluster.
     pub tokens: Vec<FileInfo>,
-    /// Types and sequences, from format 6 of the cluster on.
+    /// The definitions other than tables.
     #[serde(default, skip_serializing_if = "Definitions::is_empty")]
     pub definitions: Definitions,
     /// The cluster id in hexadecimal. Table ids and timestamps are only meaningful in that cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster: String,
-    /// The tables that the statement has named; none for the whole cluster. Releases before 0.14.0
-    /// do not record them.
+    /// The tables that the statement has named; none for the whole cluster. A manifest may lack
+    /// the list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named: Option<Vec<QualifiedName>>,
     /// The folder of the base backup, and the length of the chain back to the full one.
@@ -93,7 +93,7 @@ pub struct Manifest {
     /// The earliest timestamp that can be restored with these tables and definitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// What earlier timestamps need. Releases that do not know it restore from `since` on.
+    /// What earlier timestamps need.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Earlier>,
     /// The manifest was unencrypted although the node has a key, so its origin is not proven. An
@@ -120,7 +120,7 @@ pub struct TableBackup {
     pub definition: TableDef,
     /// The start keys of the table's ranges, without the table's prefix, in hexadecimal.
     pub splits: Vec<String>,
-    /// The manual splits among them, from cluster format 3 on.
+    /// The manual splits among them.
     #[serde(default)]
     pub apart: Vec<String>,
     /// The files with the table's rows.
@@ -202,7 +202,7 @@ impl Manifest {
         }
     }
 
-    /// Whether the backup is of the whole cluster. That of an earlier release shows it only by
+    /// Whether the backup is of the whole cluster. One without `named` shows it only by
     /// something that no backup of tables has.
     pub fn is_whole(&self) -> Option<bool> {
         let is_shown = self.tables.is_empty() || self.has_state_of_cluster();

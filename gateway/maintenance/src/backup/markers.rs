@@ -1,12 +1,6 @@
 //! Restore markers. Tables that are being restored are not in the catalog yet. A row of the system
 //! keyspace records their ids, so that the data of a dead restore can be found and deleted.
 //!
-//! The marker is not a catalog row, because nodes of older releases would then show the tables.
-//!
-//! Releases up to fe8622e keep the row among the keys of advisory locks. A gateway reads both
-//! classes, and updates each row in the class where it found it, which is where the row's restore
-//! looks. Older gateways do not read the new class, and leave those rows to newer ones.
-//!
 //! # Invariants
 //! * The marker is written before the first row of the tables.
 //! * The transaction that makes the tables visible also deletes the marker, and fails if the marker
@@ -40,26 +34,19 @@ pub struct RestoreMarker {
     pub count: u64,
     /// Nonzero once the restore was given up; incremented if the restore wrote more after that.
     given_up: u32,
-    /// An older release wrote the row, in the class of advisory locks.
-    #[serde(skip)]
-    legacy: bool,
 }
 
 /// Since when each marker has been seen without a gateway that runs its restore.
 pub type DeadRestores = BTreeMap<RestoreMarker, Duration>;
 
-fn class(legacy: bool) -> SystemClass {
-    if legacy { SystemClass::AdvisoryLocks } else { SystemClass::RestoreMarkers }
-}
-
 impl RestoreMarker {
     /// A marker for `count` ids from `first` on.
     pub fn new(first: u64, count: u64) -> Self {
-        Self { first, count, given_up: 0, legacy: false }
+        Self { first, count, given_up: 0 }
     }
 
     fn key(&self) -> Bytes {
-        keys::system_key(class(self.legacy), &self.first.to_be_bytes())
+        keys::system_key(SystemClass::RestoreMarkers, &self.first.to_be_bytes())
     }
 
     fn put(&self) -> Result<WriteOp, SqlError> {
@@ -80,14 +67,13 @@ impl RestoreMarker {
 
     async fn stored(&self, txn: &Txn) -> Result<Option<Self>, SqlError> {
         let value = txn.get(vec![self.key()]).await?.pop().flatten();
-        value.map(|value| decode(&value, self.legacy)).transpose()
+        value.map(|value| decode(&value)).transpose()
     }
 }
 
-fn decode(value: &[u8], legacy: bool) -> Result<RestoreMarker, SqlError> {
-    let marker: RestoreMarker = serde_json::from_slice(value)
-        .map_err(|error| SqlError::corrupt(format!("the row of a restore is damaged: {error}")))?;
-    Ok(RestoreMarker { legacy, ..marker })
+fn decode(value: &[u8]) -> Result<RestoreMarker, SqlError> {
+    serde_json::from_slice(value)
+        .map_err(|error| SqlError::corrupt(format!("the row of a restore is damaged: {error}")))
 }
 
 fn given_up() -> SqlError {
@@ -170,14 +156,8 @@ impl RestoreMarkers {
     /// The markers of all running and dead restores.
     pub async fn list(&self) -> Result<Vec<RestoreMarker>, SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
-        let mut found = Vec::new();
-        for legacy in [true, false] {
-            let all = Span::of_prefix(keys::system_prefix(class(legacy)));
-            for (_, value) in txn.scan_all(all).await? {
-                found.push(decode(&value, legacy)?);
-            }
-        }
-        Ok(found)
+        let all = Span::of_prefix(keys::system_prefix(SystemClass::RestoreMarkers));
+        txn.scan_all(all).await?.iter().map(|(_, value)| decode(value)).collect()
     }
 
     /// Takes the next step in giving up a restore.

@@ -104,7 +104,7 @@ pub struct Summary {
     pub since: Timestamp,
     /// Whether the backup is full or incremental.
     pub kind: Kind,
-    /// Whether it is of the whole cluster; `None` if an earlier release has left that open.
+    /// Whether it is of the whole cluster; `None` if its manifest leaves that open.
     pub is_whole: Option<bool>,
     /// The number of tables.
     pub tables: usize,

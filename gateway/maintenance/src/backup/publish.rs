@@ -6,12 +6,10 @@ use quorate_kvclient::Txn;
 use quorate_kvclient::retry::retrying_idempotent;
 use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::catalog::store::codec;
-use quorate_planner::catalog::store::entry_writes::as_entries;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 use quorate_planner::names::QualifiedName;
-use quorate_proto::Feature;
 use quorate_services::config::ANNOUNCE_TIMEOUT;
 use quorate_services::schema::reading::{check_writes, read};
 
@@ -75,9 +73,6 @@ impl Restores {
         let mut writes = tables.iter().map(put).collect::<Result<Vec<_>, _>>()?;
         let system = final_settings(&others.system, &catalog.access().system);
         writes.extend(Definitions { system, ..others.clone() }.writes()?);
-        let has_format =
-            others.listed.is_empty() || self.cluster.has(Feature::ListedDefinitions).await?;
-        as_entries(&catalog, has_format, &mut writes)?;
         check_writes(&catalog, &writes)?;
         writes.into_iter().try_for_each(|write| txn.write(write))?;
         let version = catalog.version() + 1;

@@ -1,5 +1,5 @@
 //! Backup schedules. Each schedule is a row of the system keyspace. The owner of a task checks
-//! them, and runs the backups that are due. So does every gateway of a release before 0.11.0.
+//! them, and runs the backups that are due.
 //!
 //! # Invariants
 //! * *A schedule runs one backup at a time.* A gateway records the start in the row, in a
@@ -21,12 +21,12 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::time::crontab;
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 use quorate_services::cluster::Cluster;
 use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
-use super::{Retention, Wanted, statement, store};
+use super::{Retention, Wanted, statement};
 
 /// A schedule, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,13 +158,6 @@ impl Schedules {
             let warning =
                 "without FULL BACKUP, a chain has up to 100 backups, and goes only as a whole";
             warnings.push(warning.to_owned());
-        }
-        if schedule.retention.is_some() || store::has_implicit_credentials(&schedule.url) {
-            self.cluster.require(Feature::Retention).await?;
-        }
-        if store::is_of_other_cloud(&schedule.url) {
-            // Until then, a node of an earlier release may run the schedule.
-            self.cluster.require(Feature::Claims).await?;
         }
         Ok((self.store_schedule(schedule).await?, warnings))
     }

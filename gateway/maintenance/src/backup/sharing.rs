@@ -77,7 +77,7 @@ impl Schedules {
     }
 
     /// The node, if it says that it lacks the probe. One that is silent now runs the same check
-    /// before its first backup, from release 0.14.0 on.
+    /// before its first backup.
     async fn lacks(&self, node: NodeId, request: &pb::ProbeRequest) -> Option<NodeId> {
         let body = Some(node_request::Body::Probe(request.clone()));
         let reply = self.kv.sender().call(node, Vec::new(), body, PROBE_TIMEOUT).await;

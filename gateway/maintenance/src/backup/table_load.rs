@@ -29,29 +29,14 @@ const COMMIT_WRITES: usize = 100_000;
 pub(super) struct TableLoad {
     pub table: Arc<TableDef>,
     kv: Arc<KvClient>,
-    /// Whether the pieces are ingested.
-    ingests: bool,
     renumbered: Option<Renumbered>,
     entries: Mutex<Loader>,
 }
 
 impl TableLoad {
-    pub fn new(
-        kv: &Arc<KvClient>,
-        table: &TableDef,
-        can_ingest: bool,
-        renumbered: Option<Renumbered>,
-    ) -> Arc<Self> {
-        // With new keys, the spans of the pieces could overlap.
-        let ingests = can_ingest && renumbered.is_none();
+    pub fn new(kv: &Arc<KvClient>, table: &TableDef, renumbered: Option<Renumbered>) -> Arc<Self> {
         let entries = Mutex::new(Loader::new(kv));
-        Arc::new(Self {
-            table: Arc::new(table.clone()),
-            kv: kv.clone(),
-            ingests,
-            renumbered,
-            entries,
-        })
+        Arc::new(Self { table: Arc::new(table.clone()), kv: kv.clone(), renumbered, entries })
     }
 
     /// Stores all rows of a span, and returns their number.
@@ -63,7 +48,8 @@ impl TableLoad {
         let renumbered = self.renumbered.as_ref().map(|table| table.rows(rows)).transpose()?;
         let rows = renumbered.as_deref().unwrap_or(rows);
         let mut source = InMemory { rows, txn: Arc::new(Txn::begin(self.kv.clone(), true)) };
-        let mut sink: Box<dyn Sink> = match self.ingests {
+        // With new keys, the spans of the pieces could overlap.
+        let mut sink: Box<dyn Sink> = match self.renumbered.is_none() {
             true => {
                 Box::new(Ingesting { rows: Some(Loader::new(&self.kv)), entries: &self.entries })
             }

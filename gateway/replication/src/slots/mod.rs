@@ -16,7 +16,7 @@ use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::session::replication::{SlotRow, SlotUser};
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 use quorate_services::cluster::Cluster;
 use quorate_services::schema::catalog::CatalogStore;
 use stored::Owner;
@@ -177,7 +177,6 @@ impl Slots {
         let NewSlot { name, plugin, is_temporary, .. } = new;
         check_name(name)?;
         plugins::check_name(plugin)?;
-        self.cluster.require(Feature::Replication).await?;
         if self.read_all().await?.len() >= SLOTS_MAX {
             let message = format!("all {SLOTS_MAX} replication slots are in use");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));

@@ -11,8 +11,6 @@ use quorate_backup_store::sealed::Sealed;
 use quorate_maintenance::backup::Wanted;
 use quorate_maintenance::backup::listing::list;
 use quorate_maintenance::backup::manifest::Kind;
-use quorate_planner::kv::WriteOp;
-use quorate_txn::keys::SystemClass;
 use tokio::fs::File;
 
 use super::*;
@@ -283,32 +281,4 @@ async fn a_schedule_that_is_created_again_outlives_the_backup_of_the_old_one() {
         from.gateway.schedules.end_scheduled(&old, LATEST, made, None).await.unwrap();
         assert_eq!(from.gateway.schedules.list().await.unwrap(), new);
     }
-}
-
-/// Rule Z3.
-#[tokio::test]
-async fn restore_markers_have_their_own_class_and_older_ones_are_still_cleaned_up() {
-    let to = cluster();
-    let (old, new) = (7_000_u64, 8_000_u64);
-    let _restoring = to.gateway.markers.create(&RestoreMarker::new(new, 1)).await.unwrap();
-    let txn = Txn::begin(to.gateway.kv().clone(), true);
-    let marker = r#"{"first":7000,"count":1,"given_up":0}"#;
-    txn.write(WriteOp::put(keys::advisory_key(&old.to_be_bytes()), marker)).unwrap();
-    txn.write(WriteOp::put(keys::index_prefix(old, 1), "row")).unwrap();
-    txn.commit_writes().await.unwrap();
-    let stored = async |class, first: u64| {
-        let txn = Txn::begin(to.gateway.kv().clone(), true);
-        let key = keys::system_key(class, &first.to_be_bytes());
-        txn.get(vec![key]).await.unwrap().remove(0)
-    };
-    assert_eq!(stored(SystemClass::AdvisoryLocks, new).await, None);
-    assert!(stored(SystemClass::RestoreMarkers, new).await.is_some());
-    // The older gateway finds the mark where it wrote the row.
-    for left in [Some(marker.replace(":0}", ":1}").into()), None] {
-        let found = to.gateway.markers.list().await.unwrap();
-        assert_eq!(found.iter().map(|marker| marker.first).collect::<Vec<_>>(), [old, new]);
-        to.gateway.markers.give_up(found[0]).await.unwrap();
-        assert_eq!(stored(SystemClass::AdvisoryLocks, old).await, left);
-    }
-    assert_eq!((to.keys_of(old).await, stored(SystemClass::RestoreMarkers, old).await), (0, None));
 }

@@ -1,111 +1,72 @@
-//! The [`Feature`] of the storage format that a change of the catalog, or a value, needs.
+//! The [`Feature`] of the storage format that a change of the catalog needs.
 //!
 //! It is derived from what is stored, not from the statement. The patterns here name every field
 //! and every variant, so a new one does not compile until someone has decided what it needs. A
-//! field that is bound to `_` needs nothing: older releases read it, or ignore it without harm.
-//!
-//! * `tables`: tables with their columns, indexes and rules; `objects`: all other definitions.
-//! * `types`: the types of columns; `texts`: stored SQL; `values`: the values of rows.
-//! * `lowering`: the form in which an older release stored the same statement.
+//! field that is bound to `_` needs nothing: all nodes read it, or ignore it without harm.
 
-mod lowering;
 mod objects;
 mod tables;
-mod texts;
 mod types;
-mod values;
 
 pub use quorate_proto::Feature;
 use quorate_types::error::SqlResult;
 
-pub use self::values::needed_by_value;
-use crate::store::change::{CatalogChange, after};
-use crate::store::codec::{RowChange, catalog_span};
+use crate::meanings;
+use crate::store::change::CatalogChange;
+use crate::store::codec::{self, Definition, RowChange, catalog_span};
 use crate::store::objects::Object;
 use crate::store::snapshot::CatalogSnapshot;
-use crate::tables::places::LEADERS_SETTING;
 
-/// The settings that nodes of an earlier format would not enforce.
-const LIMIT_SETTINGS: [&str; 4] = [
-    "max_connections",
-    "superuser_reserved_connections",
-    "quorate.running_statements",
-    "quorate.max_queued_statements",
-];
+/// The newest feature that something needs; `None` if every cluster that serves has it all.
+type Needed = Option<Feature>;
 
-/// Collects the newest feature that some definitions need.
-struct Needs<'c> {
-    /// The catalog that has the definitions.
-    catalog: &'c CatalogSnapshot,
-    newest: Option<Feature>,
-    /// The text is a default, which nodes need not compute alike.
-    is_in_default: bool,
+fn newest<T>(all: impl IntoIterator<Item = T>, needed: impl Fn(T) -> Needed) -> Needed {
+    all.into_iter().filter_map(needed).max()
 }
 
-impl<'c> Needs<'c> {
-    fn new(catalog: &'c CatalogSnapshot) -> Self {
-        Self { catalog, newest: None, is_in_default: false }
-    }
-
-    fn add(&mut self, feature: Feature) {
-        self.newest = self.newest.max(Some(feature));
-    }
-
-    fn add_if(&mut self, is_used: bool, feature: Feature) {
-        if is_used {
-            self.add(feature);
-        }
-    }
-
-    fn row(&mut self, row: &RowChange) {
-        match row {
-            RowChange::Version(_)
-            | RowChange::Object(_, None)
-            | RowChange::Role(_, None)
-            | RowChange::Placement(_, None)
-            | RowChange::Rights(_, None) => {}
-            RowChange::Object(_, Some(Object::Table(table))) => self.table(table),
-            RowChange::Object(_, Some(Object::Type(def))) => self.user_type(def),
-            RowChange::Object(_, Some(Object::Collation(def))) => self.collation(def),
-            RowChange::Object(_, Some(Object::Sequence(sequence))) => self.sequence(sequence),
-            RowChange::Object(_, Some(Object::View(view))) => self.view(view),
-            RowChange::Object(_, Some(Object::Schema(schema))) => self.schema(schema),
-            RowChange::Object(_, Some(Object::Routine(routine))) => self.routine(routine),
-            RowChange::Object(_, Some(Object::Listed(def))) => self.listed(def),
-            RowChange::Role(_, Some(role)) => self.role(role),
-            RowChange::Rights(_, Some(access)) => self.access(access),
-            RowChange::Placement(_, Some(_)) => self.add(Feature::KeptPlacements),
-            RowChange::System(settings) => {
-                self.add(Feature::SystemSettings);
-                let has = |name: &str| settings.0.contains_key(name);
-                self.add_if(has(LEADERS_SETTING), Feature::Regions);
-                self.add_if(LIMIT_SETTINGS.into_iter().any(has), Feature::ConnectionLimits);
-                self.add_if(has("max_prepared_transactions"), Feature::PreparedTransactions);
-            }
-        }
+fn row(row: &RowChange) -> Needed {
+    match row {
+        RowChange::Version(_) | RowChange::Placement(..) | RowChange::System(_) => None,
+        RowChange::Role(_, role) => objects::role(role.as_ref()?),
+        RowChange::Rights(_, access) => objects::access(access.as_ref()?),
+        RowChange::Object(_, object) => match object.as_ref()? {
+            Object::Table(def) => tables::table(def),
+            Object::Type(def) => objects::user_type(def),
+            Object::Collation(def) => objects::collation(def),
+            Object::Sequence(def) => objects::sequence(def),
+            Object::View(def) => objects::view(def),
+            Object::Schema(def) => objects::schema(def),
+            Object::Routine(def) => objects::routine(def),
+            Object::Listed(def) => objects::listed(def),
+        },
     }
 }
 
 impl CatalogChange {
-    /// The newest feature among the definitions that the change stores in a catalog; `None` if the
-    /// first format has them.
+    /// The newest feature among the definitions that the change stores in a catalog.
     ///
     /// # Errors
     /// `XX001` for a malformed definition.
     pub fn needs(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<Feature>> {
-        let changed = after(catalog, self)?;
         let span = catalog_span();
-        let mut needs = Needs::new(&changed);
+        let mut needed = None;
         for write in self.writes.iter().filter(|write| span.contains(&write.key)) {
-            needs.row(&RowChange::of(catalog, &write.key, write.value.as_deref())?);
+            needed = needed.max(row(&RowChange::of(catalog, &write.key, write.value.as_deref())?));
         }
-        Ok(needs.newest)
+        Ok(needed)
     }
-}
 
-/// The newest feature that a stored expression or query needs.
-pub fn needed_by_text(sql: &str, catalog: &CatalogSnapshot) -> Option<Feature> {
-    let mut needs = Needs::new(catalog);
-    needs.text(sql);
-    needs.newest
+    /// Records that the nodes of a cluster's format compute the change's expressions.
+    ///
+    /// # Errors
+    /// `XX001` for a malformed definition.
+    pub fn record_format(&mut self, format: u32) -> SqlResult<()> {
+        for write in self.writes.iter_mut().filter(|_| format < meanings::CURRENT) {
+            if let Some(Definition::Table(mut table)) = codec::definition_in(write)? {
+                table.recorded_formats().for_each(|recorded| *recorded = format.min(*recorded));
+                *write = codec::put_table(&table)?;
+            }
+        }
+        Ok(())
+    }
 }

@@ -7,7 +7,7 @@ use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::{CatalogChange, CatalogSnapshot};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use super::{Issuer, Objects};
+use super::Objects;
 use crate::routines::change::built_in_notice;
 
 /// The built-in objects among those of a statement.
@@ -15,7 +15,6 @@ pub(super) fn objects_of(
     catalog: &CatalogSnapshot,
     on: &Objects,
     revokes: bool,
-    issuer: Issuer,
     change: &mut CatalogChange,
 ) -> SqlResult<Vec<BuiltIn>> {
     let mut all = Vec::new();
@@ -26,8 +25,6 @@ pub(super) fn objects_of(
             }
         }
         Objects::RoutinesIn(Some(RoutineKind::Procedure), _) => {}
-        // Scripts of earlier releases have this statement, and must work during an upgrade.
-        Objects::RoutinesIn(..) if !issuer.is_new_format => {}
         Objects::RoutinesIn(_, schemas) => {
             let is_inside = |row: &Row| {
                 row.extension().is_some_and(|name| catalog.extension(name).is_some())
@@ -42,8 +39,7 @@ pub(super) fn objects_of(
         }
         Objects::Named(..) | Objects::Domains(_) | Objects::AllIn(..) | Objects::Later { .. } => {}
     }
-    // In an older format, everybody has what a `GRANT` would give.
-    Ok(if issuer.is_new_format || revokes { all } else { Vec::new() })
+    Ok(all)
 }
 
 fn functions(

@@ -114,9 +114,8 @@ impl AccessOp {
             };
             let sort = *sort;
             let revokes = *revoke;
-            let is_new_format = issuer.is_new_format;
             let alteration = Alteration { sort, makers, grants, revokes };
-            return alteration.apply(catalog, schemas, is_new_format, change);
+            return alteration.apply(catalog, schemas, change);
         }
         for (on, sort, name) in objects_of(catalog, on)? {
             let mut def = catalog.access_or_new(on, sort);
@@ -128,7 +127,7 @@ impl AccessOp {
             change.writes.push(codec::put_access(&def)?);
         }
         let mut row = catalog.access().row_of(catalog.database());
-        for object in built_in::objects_of(catalog, on, *revoke, *issuer, change)? {
+        for object in built_in::objects_of(catalog, on, *revoke, change)? {
             if *revoke && to.contains(&None) {
                 built_in::check_revocable(&object)?;
             }

@@ -1,13 +1,12 @@
 //! `ALTER DEFAULT PRIVILEGES`
 
-use quorate_catalog::roles::defaults::{change_entry, has_old_defaults, id_of};
+use quorate_catalog::roles::defaults::change_entry;
 use quorate_catalog::roles::grants::{add_grant, take_grant};
-use quorate_catalog::roles::{DefaultGrant, DefaultPrivileges, Grant, On, RoleDef, Scope, Sort};
+use quorate_catalog::roles::{DefaultPrivileges, Grant, Scope, Sort};
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::names::PUBLIC;
 
 /// What one statement grants or revokes.
 pub(super) struct Alteration {
@@ -33,7 +32,6 @@ impl Alteration {
         &self,
         catalog: &CatalogSnapshot,
         schemas: &[String],
-        is_new_format: bool,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         if self.grants.iter().any(|grant| !self.sort.all().has(grant.rights)) {
@@ -51,9 +49,6 @@ impl Alteration {
         let mut scopes: Vec<Scope> = schemas.iter().map(scope).collect::<SqlResult<_>>()?;
         scopes.extend(schemas.is_empty().then_some(Scope::Database));
         let mut row = catalog.access().row_of(catalog.database());
-        if catalog.has_defaults_of_roles() || !is_new_format && row.defaults.is_empty() {
-            return self.apply_to_roles(catalog, &scopes, change);
-        }
         for (maker, scope) in
             self.makers.iter().flat_map(|id| scopes.iter().map(move |at| (id, at)))
         {
@@ -63,71 +58,6 @@ impl Alteration {
         change.writes.push(codec::put_access(&row)?);
         Ok(())
     }
-
-    /// Applies the statement as formats before 24 store it.
-    fn apply_to_roles(
-        &self,
-        catalog: &CatalogSnapshot,
-        scopes: &[Scope],
-        change: &mut CatalogChange,
-    ) -> SqlResult<()> {
-        let sort = self.sort;
-        for role in self.makers.iter().filter_map(|id| catalog.access().role(*id)) {
-            let mut role = RoleDef::clone(role);
-            for scope in scopes {
-                let schema = match *scope {
-                    Scope::Database => None,
-                    Scope::Public => Some(id_of(catalog.database())),
-                    Scope::Schema(id) => Some(id),
-                };
-                let known = role
-                    .defaults
-                    .extract_if(.., |grant| (grant.schema, grant.sort) == (schema, sort));
-                let mut grants = Vec::from_iter(known.map(|grant| grant.grant));
-                self.change(role.id, &mut grants);
-                // `PUBLIC` may execute routines without an entry.
-                if (sort, schema) == (Sort::Routine, None)
-                    && self.grants.iter().any(|grant| grant.to.is_none())
-                {
-                    role.hides_routines = self.revokes;
-                    grants.retain(|grant| grant.to.is_some());
-                }
-                role.defaults.extend(grants.into_iter().map(|grant| DefaultGrant {
-                    schema,
-                    sort,
-                    grant,
-                }));
-            }
-            change.writes.push(codec::put_role(&role)?);
-        }
-        Ok(())
-    }
-}
-
-/// Gives each database of the whole catalog the default privileges that have applied to it.
-pub(crate) fn move_to_databases(
-    whole: &CatalogSnapshot,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    if !whole.has_defaults_of_roles() {
-        return Ok(());
-    }
-    for name in whole.databases().map(Some).chain([None]) {
-        let has_schema = |id| {
-            whole
-                .schema_by_id(id)
-                .is_some_and(|def| def.name.database.as_deref() == name && def.name.local != PUBLIC)
-        };
-        let database = whole.database_id(name);
-        let mut row = whole.access().row_of(On::Database(database));
-        row.defaults = whole.defaults_in(database, has_schema);
-        change.writes.push(codec::put_access(&row)?);
-    }
-    for role in whole.access().roles().filter(|role| has_old_defaults(role)) {
-        let role = RoleDef { defaults: Vec::new(), hides_routines: false, ..RoleDef::clone(role) };
-        change.writes.push(codec::put_role(&role)?);
-    }
-    Ok(())
 }
 
 /// Drops the default privileges in the schemas that a change drops.

@@ -12,7 +12,6 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::roles::{Rights, Sort};
 use quorate_catalog::routines::RoutineKind;
 use quorate_catalog::routines::lookup::RoutineName;
-use quorate_proto::Feature;
 use quorate_types::names::QualifiedName;
 
 use crate::names::Name;
@@ -25,8 +24,6 @@ pub struct Issuer {
     /// Whether roles that do not exist are skipped. An open cluster does so, because dumps of other
     /// clusters name their own roles.
     pub skips_missing: bool,
-    /// Whether the cluster's format has the [feature](Objects::feature) of the statement.
-    pub is_new_format: bool,
 }
 
 /// Rights as a statement has them.
@@ -62,19 +59,6 @@ pub enum Objects {
         /// `IN SCHEMA`
         schemas: Vec<String>,
     },
-}
-
-impl Objects {
-    /// The feature without which a grant on these objects works in an older way.
-    pub fn feature(&self) -> Option<Feature> {
-        match self {
-            Self::Later { .. } => Some(Feature::DatabaseDefaults),
-            Self::Routines(_) | Self::RoutinesIn(..) | Self::Languages(_) => {
-                Some(Feature::BuiltInRights)
-            }
-            Self::Named(..) | Self::Domains(_) | Self::AllIn(..) => None,
-        }
-    }
 }
 
 /// A change of rights.

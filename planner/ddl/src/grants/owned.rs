@@ -217,7 +217,7 @@ impl Removal<'_> {
         let database = self.left.database();
         let public = self.public();
         let owner = self.left.access().owner(database);
-        // A schema `public` that an earlier release has dropped still has its owner.
+        // A schema `public` may still have an owner although it has been dropped.
         if self.roles.contains(&self.left.access().owner(public)) && !self.roles.contains(&owner) {
             let mut step = CatalogChange::default();
             give(self.left.access(), public, owner, &mut step)?;

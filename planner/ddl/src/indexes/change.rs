@@ -69,12 +69,9 @@ impl NewIndex {
             return part.ty(table).and_then(|ty| shape_of(ty, part.class.as_deref())).is_some();
         }
         let has_terms = |part: &NewPart| {
-            let scheme = part.ty(table).and_then(|ty| Scheme::of(ty, part.class.as_deref()));
-            scheme.is_some_and(|scheme| !self.is_for_older_nodes || scheme.is_of_earlier_formats())
+            part.ty(table).and_then(|ty| Scheme::of(ty, part.class.as_deref())).is_some()
         };
-        let is_known =
-            |method| !self.is_for_older_nodes || matches!(method, Method::Gin | Method::Gist);
-        self.inverted.is_some_and(is_known) && !self.unique && self.parts.iter().all(has_terms)
+        self.inverted.is_some() && !self.unique && self.parts.iter().all(has_terms)
     }
 
     /// Whether an ordered index stands in for the method: all parts are numbers, times or the like.
@@ -89,8 +86,7 @@ impl NewIndex {
             Some(Method::Gist) => self.parts.len() == 1,
             _ => false,
         };
-        fits && !self.is_for_older_nodes
-            && self.parts.iter().all(|part| part.ty(table).is_some_and(is_scalar))
+        fits && self.parts.iter().all(|part| part.ty(table).is_some_and(is_scalar))
     }
 
     pub(crate) fn create(

@@ -122,8 +122,6 @@ pub struct NewIndex {
     pub noted: Option<String>,
     /// The method, if an index can be built for it.
     pub inverted: Option<Method>,
-    /// Only what nodes before format 28 can maintain is built.
-    pub is_for_older_nodes: bool,
     /// `REINDEX`: the index takes the place of the recorded one of its name.
     pub rebuilds: bool,
     /// Others write to the table meanwhile (rule D1).

@@ -95,7 +95,6 @@ pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
             Some(IndexType::Custom(name)) if folded(name) == "ivfflat" => Some(Method::IvfFlat),
             _ => None,
         },
-        is_for_older_nodes: false,
         rebuilds: false,
         unattached: Box::default(),
     })

@@ -60,12 +60,6 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
         hash: key.hash,
         noted: None,
         inverted: key.inverted.or(key.ordered_as),
-        is_for_older_nodes: key.inverted.is_some()
-            && key
-                .columns
-                .iter()
-                .all(|part| parent.scheme(part).is_some_and(|of| of.0.is_of_earlier_formats()))
-            && matches!(key.method(), "gin" | "gist"),
         rebuilds: false,
         online: false,
         only: true,

@@ -91,8 +91,8 @@ pub(crate) fn check_attached(
     Ok(())
 }
 
-/// Refuses an alteration that makes a partition differ from its parent. An earlier release may have
-/// let them differ, and that can be repaired.
+/// Refuses an alteration that makes a partition differ from its parent. One that differs already
+/// can be repaired.
 pub(crate) fn check_alteration(
     catalog: &CatalogSnapshot,
     table: &TableDef,

@@ -274,12 +274,6 @@ fn drop_role(
         let table = catalog.described(table.id);
         uses.extend(named.map(|policy| format!("target of policy {} on {table}", policy.name)));
     }
-    for other in access.roles() {
-        let named = other.defaults.iter().any(|grant| grant.grant.to == Some(role.id));
-        if named || other.id == role.id && !role.defaults.is_empty() {
-            uses.push(format!("default privileges of role {}", other.name));
-        }
-    }
     if !uses.is_empty() {
         let message =
             format!("role \"{name}\" cannot be dropped because some objects depend on it");

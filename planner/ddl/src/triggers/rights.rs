@@ -13,7 +13,7 @@ impl Needs<'_> {
         if let TriggerAction::Enable(Switched::All, enabled) = op.action
             && let Some(table) = catalog.table(&op.table)
         {
-            // The owner could enable all triggers in release 0.1.0.
+            // The owner may switch all triggers if that changes no foreign key.
             let is_affected = |table: &std::sync::Arc<TableDef>| match enabled {
                 Enabled::Never => catalog.has_foreign_keys(table),
                 _ => table.rules.skips_foreign_keys,

@@ -169,11 +169,6 @@ impl Scheme {
         })
     }
 
-    /// Whether nodes before format 28 know the scheme.
-    pub fn is_of_earlier_formats(self) -> bool {
-        !matches!(self, Self::Ranges | Self::Pairs | Self::Path)
-    }
-
     /// The terms of a value, ascending and without repeats.
     pub fn terms(self, value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<Vec<u8>>> {
         let terms = match self {

@@ -16,7 +16,7 @@ use quorate_ddl::tables::TableOp;
 use quorate_ddl::tables::options::TableOptions;
 use quorate_ddl::types::{DropMode, TypeOp};
 use quorate_ddl::{BoundDdl, DdlOp, Step, syntax};
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 use quorate_txn::keys::prefix_end;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlState};
@@ -271,9 +271,6 @@ fn a_table_that_is_held_is_altered_by_nobody_else() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
     let id = store.catalog().table(&QualifiedName::public("t")).expect("the table").id;
-    let hold = Step::Hold(id).direct_change(&store.catalog(), NOW).expect("held");
-    let needed = hold.needs(&store.catalog());
-    assert_eq!(needed, Ok(Some(Feature::Rewrites)), "older nodes would write on");
     let held = applied(&mut store, &Step::Hold(id));
     assert!(held.held);
     for other in ["alter table t add b int", "create index on t (a)", "drop table t"] {
