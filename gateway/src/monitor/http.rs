@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
@@ -149,7 +149,6 @@ fn is_admitted(gateway: &Gateway, identity: &Identity) -> bool {
 async fn guarded_metrics(
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
-    uri: Uri,
     state: State<Shared>,
 ) -> Result<String, (StatusCode, &'static str)> {
     let sent = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
@@ -160,7 +159,7 @@ async fn guarded_metrics(
         || peer.identity.as_ref().is_some_and(is_certified)
         || sent.is_some_and(is_token)
     {
-        return Ok(metrics(state, uri.query() != Some("names=standard")).await);
+        return Ok(metrics(state).await);
     }
     let why = match peer.identity {
         Some(_) => "the role of the certificate does not exist, or may not log in\n",
@@ -183,7 +182,7 @@ async fn health(State(shared): State<Shared>) -> (StatusCode, &'static str) {
     }
 }
 
-async fn metrics(State(shared): State<Shared>, with_earlier_names: bool) -> String {
+async fn metrics(State(shared): State<Shared>) -> String {
     let scrape = Scrape::of(&shared.gateway);
     let call = pb::Call {
         node: Some(pb::NodeRequest {
@@ -199,5 +198,5 @@ async fn metrics(State(shared): State<Shared>, with_earlier_names: bool) -> Stri
     if let Some(prepared) = shared.gateway.sessions.prepared_for_scrape().await {
         scrape.add_prepared(&prepared, shared.gateway.kv().clock().physical());
     }
-    scrape.into_text(with_earlier_names)
+    scrape.into_text()
 }

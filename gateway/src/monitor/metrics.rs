@@ -1,12 +1,10 @@
 //! The metrics of a node for Prometheus. `metrics.txt` lists every name with its type and labels.
-//! A metric is also served under its [`standard_name`], if that differs.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Context;
 
 use prometheus::core::Collector;
-use prometheus::proto::{MetricFamily, MetricType};
 use prometheus::{
     Counter, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounterVec, Opts, Registry, TextEncoder,
 };
@@ -29,30 +27,11 @@ fn options(name: &str, help: &str) -> Opts {
     Opts::new(name, help).namespace("quorate")
 }
 
-/// The name of a metric by the conventions of Prometheus, and what its values are divided by.
-pub fn standard_name(name: &str, is_counter: bool) -> (String, f64) {
-    let in_seconds =
+/// The name of a metric with its time in seconds, and what its values are divided by for that.
+fn in_seconds(name: &str) -> (String, f64) {
+    let renamed =
         |(unit, per_second)| Some((format!("{}_seconds", name.strip_suffix(unit)?), per_second));
-    let timed = [("_us", 1e6), ("_ms", 1e3)].into_iter().find_map(in_seconds);
-    let (name, divisor) = timed.unwrap_or((name.to_owned(), 1.0));
-    (if is_counter { name + "_total" } else { name }, divisor)
-}
-
-/// A copy of a family under its standard name, unless it has that already.
-fn with_standard_name(family: &MetricFamily) -> Option<MetricFamily> {
-    let is_counter = family.get_field_type() == MetricType::COUNTER;
-    let (name, divisor) = standard_name(family.get_name(), is_counter);
-    let mut renamed = (name != family.get_name()).then(|| family.clone())?;
-    renamed.set_name(name);
-    for metric in renamed.mut_metric() {
-        let mut counter = metric.get_counter().clone();
-        let mut gauge = metric.get_gauge().clone();
-        counter.set_value(counter.get_value() / divisor);
-        gauge.set_value(gauge.get_value() / divisor);
-        metric.set_counter(counter);
-        metric.set_gauge(gauge);
-    }
-    Some(renamed)
+    [("_us", 1e6), ("_ms", 1e3)].into_iter().find_map(renamed).unwrap_or((name.to_owned(), 1.0))
 }
 
 /// The metrics that sessions update.
@@ -78,7 +57,7 @@ impl Default for SessionMetrics {
             let options = HistogramOpts::from(options(name, help)).buckets(BUCKETS.to_vec());
             Histogram::with_opts(options).expect("the name and the buckets are valid")
         };
-        let errors = options("errors", "Errors told to clients, by SQLSTATE.");
+        let errors = options("errors_total", "Errors told to clients, by SQLSTATE.");
         let errors = IntCounterVec::new(errors, &["sqlstate"]).expect("the names are valid");
         for state in ALERTED {
             errors.with_label_values(&[state.code()]);
@@ -227,10 +206,10 @@ impl Scrape {
     /// Adds the metrics of the storage layer, and the last measured offsets of other nodes' clocks.
     pub fn add_node(&self, status: &pb::StatusResponse) {
         for metric in &status.described {
-            let name = format!("shard_{}", metric.name);
+            let (name, divisor) = in_seconds(&format!("shard_{}", metric.name));
             match metric.counter {
-                true => self.counter(&name, &metric.help, metric.value),
-                false => self.gauge(&name, &metric.help, metric.value),
+                true => self.counter(&name, &metric.help, metric.value / divisor),
+                false => self.gauge(&name, &metric.help, metric.value / divisor),
             }
         }
         type Value = fn(&pb::ClockOffset) -> f64;
@@ -244,21 +223,15 @@ impl Scrape {
         ];
         for (name, help, if_measured, value) in clocks {
             let seen = status.clock_offsets.iter().filter(|seen| seen.measured || !if_measured);
-            let samples = seen.map(|seen| (seen.node_id.to_string(), value(seen)));
+            let (name, divisor) = in_seconds(name);
+            let samples = seen.map(|seen| (seen.node_id.to_string(), value(seen) / divisor));
             self.gauges(&format!("shard_{name}"), help, "node", samples);
         }
     }
 
-    /// Encodes the metrics in the text exposition format, under their standard names and
-    /// optionally under their earlier ones, too.
-    pub fn into_text(self, with_earlier_names: bool) -> String {
-        let mut families = Vec::new();
-        for family in self.0.gather() {
-            let renamed = with_standard_name(&family);
-            families.extend((with_earlier_names || renamed.is_none()).then_some(family));
-            families.extend(renamed);
-        }
-        let text = TextEncoder::new().encode_to_string(&families);
+    /// Encodes the metrics in the text exposition format.
+    pub fn into_text(self) -> String {
+        let text = TextEncoder::new().encode_to_string(&self.0.gather());
         text.expect("gathered families have a name and a sample")
     }
 
@@ -270,7 +243,8 @@ impl Scrape {
     }
 
     fn counter(&self, name: &str, help: &str, value: f64) {
-        self.add(Counter::with_opts(options(name, help)).inspect(|new| new.inc_by(value)));
+        let options = options(&format!("{name}_total"), help);
+        self.add(Counter::with_opts(options).inspect(|new| new.inc_by(value)));
     }
 
     fn gauge(&self, name: &str, help: &str, value: f64) {
@@ -344,7 +318,7 @@ mod tests {
             gateway.metrics.statements.observe(std::time::Duration::from_micros(us).as_secs_f64());
         }
         gateway.metrics.failed(SqlState::SERIALIZATION_FAILURE);
-        let text = Scrape::of(&gateway).into_text(true);
+        let text = Scrape::of(&gateway).into_text();
         for line in [
             "quorate_statement_seconds_bucket{le=\"0.0005\"} 2",
             "quorate_statement_seconds_bucket{le=\"0.001\"} 3",
@@ -352,8 +326,8 @@ mod tests {
             "quorate_statement_seconds_bucket{le=\"+Inf\"} 4",
             "quorate_statement_seconds_sum 30.001401",
             "quorate_commit_seconds_count 0",
-            "quorate_errors{sqlstate=\"40001\"} 1",
-            "quorate_errors{sqlstate=\"40003\"} 0",
+            "quorate_errors_total{sqlstate=\"40001\"} 1",
+            "quorate_errors_total{sqlstate=\"40003\"} 0",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} in {text}");
         }
@@ -361,12 +335,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_offset_has_its_node_as_a_label() {
-        let text = with_offset(true).into_text(true);
-        assert!(text.contains("quorate_shard_clock_offset_us{node=\"3\"} -812000\n"), "{text}");
-        let standard = with_offset(true).into_text(false);
-        assert!(standard.contains("quorate_shard_clock_offset_seconds{node=\"3\"} -0.812\n"));
-        assert!(standard.contains("\nquorate_commits_total 0\n") && !standard.contains("_us{"));
-        let silent = with_offset(false).into_text(true);
-        assert!(!silent.contains("offset_us{"), "{silent}");
+        let text = with_offset(true).into_text();
+        assert!(text.contains("quorate_shard_clock_offset_seconds{node=\"3\"} -0.812\n"), "{text}");
+        assert!(text.contains("\nquorate_commits_total 0\n") && !text.contains("_us{"));
+        let silent = with_offset(false).into_text();
+        assert!(!silent.contains("offset_seconds{"), "{silent}");
     }
 }

@@ -100,14 +100,14 @@ async fn a_commit_in_two_ranges_logs_each_value_once() {
     let cluster = three_with_metrics().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     create(&client).await;
-    let before = value_of(&cluster, 0, "quorate_shard_log_bytes").await;
+    let before = value_of(&cluster, 0, "quorate_shard_log_bytes_total").await;
     // Hexadecimal digests compress to half at best.
     let digests = "SELECT string_agg(md5(g::text), '') FROM generate_series(1, 1000) g";
     let note = text(&client, digests).await;
     for id in 0..20 {
         sell(&client, id, &note).await;
     }
-    let logged = value_of(&cluster, 0, "quorate_shard_log_bytes").await - before;
+    let logged = value_of(&cluster, 0, "quorate_shard_log_bytes_total").await - before;
     let written = 20 * note.len() as u64;
     assert!((written / 3..written * 5 / 4).contains(&logged), "{logged} of {written}");
 }

@@ -40,10 +40,10 @@ const BUDGETS: [(&[&str], Counts); 4] = [
 async fn totals(cluster: &Cluster, leader: usize) -> Counts {
     let mut totals = [0; 4];
     for (total, (node, name)) in totals.iter_mut().zip([
-        (leader, "quorate_session_allocations"),
-        (leader, "quorate_rpc_calls"),
-        (leader, "quorate_shard_engine_reads_all"),
-        ((leader + 1) % 3, "quorate_shard_engine_reads_all"),
+        (leader, "quorate_session_allocations_total"),
+        (leader, "quorate_rpc_calls_total"),
+        (leader, "quorate_shard_engine_reads_all_total"),
+        ((leader + 1) % 3, "quorate_shard_engine_reads_all_total"),
     ]) {
         *total = crate::metrics::value_of(cluster, node, name).await;
     }
@@ -99,7 +99,7 @@ async fn short_transactions_keep_their_budgets() {
 
     // A read by key begins no transaction (rule R11).
     let (read, budget) = BUDGETS[0];
-    let key_reads = || crate::metrics::value_of(&cluster, leader, "quorate_key_reads");
+    let key_reads = || crate::metrics::value_of(&cluster, leader, "quorate_key_reads_total");
     client.batch_execute(FEATURES).await.expect(FEATURES);
     let before = key_reads().await;
     let counts = measure((&cluster, leader), &client, read).await;

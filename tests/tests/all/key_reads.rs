@@ -124,7 +124,7 @@ async fn one_node() -> (Cluster, Client, Client) {
 }
 
 async fn key_reads(cluster: &Cluster) -> u64 {
-    crate::metrics::value_of(cluster, 0, "quorate_key_reads").await
+    crate::metrics::value_of(cluster, 0, "quorate_key_reads_total").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

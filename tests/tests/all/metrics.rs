@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_gateway::monitor::metrics::standard_name;
 use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::process::wait_until_async;
 
@@ -11,12 +10,6 @@ use crate::security::{Shown, http_answer};
 
 /// One line for each metric: its name, its type and its labels.
 const RELEASED: &str = include_str!("../../../gateway/src/monitor/metrics.txt");
-
-/// A line of [`RELEASED`] with the standard name of its metric.
-fn standard(line: &str) -> String {
-    let (name, rest) = line.split_once(' ').expect("a name and a type");
-    format!("{} {rest}", standard_name(name, rest.starts_with("counter")).0)
-}
 
 /// The metrics of a scrape in the form of [`RELEASED`].
 fn listed(text: &str) -> BTreeSet<String> {
@@ -35,7 +28,7 @@ pub async fn scrape(cluster: &Cluster, node: usize) -> String {
     let output = cluster.said(node);
     let addr = output.lines().rev().find_map(|line| line.strip_prefix("http: http://"));
     let addr = addr.expect("the node serves HTTP").trim_end_matches('/');
-    http_answer(addr, "/metrics", Shown::Plain).await.expect("an answer")
+    http_answer(addr, "/metrics?names=standard", Shown::Plain).await.expect("an answer")
 }
 
 /// The value of a counter without labels.
@@ -53,12 +46,11 @@ async fn a_node_serves_exactly_the_released_metrics() {
     let scrape = async || scrape(&cluster, 0).await;
     let client = quorate_tests::bank::connect(&cluster.url(0)).await.expect("it answers");
     text(&client, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')::text").await;
-    for sample in ["quorate_shard_clock_offset_us{", "quorate_slot_lag_seconds{slot=\"s\"}"] {
+    for sample in ["quorate_shard_clock_offset_seconds{", "quorate_slot_lag_seconds{slot=\"s\"}"] {
         wait_until_async(sample, PATIENCE, async || scrape().await.contains(sample)).await;
     }
     let released = RELEASED.lines().filter(|line| !line.contains("_certificate_"));
-    let both = released.clone().map(str::to_owned).chain(released.map(standard));
-    assert_eq!(listed(&scrape().await), both.collect());
+    assert_eq!(listed(&scrape().await), released.map(str::to_owned).collect());
 }
 
 /// Three nodes that serve their metrics, with every range on all of them.
@@ -73,8 +65,7 @@ pub async fn three_with_metrics() -> Cluster {
 fn the_dashboard_and_the_alerts_use_only_real_metrics() {
     let dashboard = include_str!("../../../docs/monitoring/grafana.json");
     serde_json::from_str::<serde_json::Value>(dashboard).expect("it is JSON");
-    let lines = Vec::from_iter(RELEASED.lines().map(standard));
-    let series = lines.iter().flat_map(|line| {
+    let series = RELEASED.lines().flat_map(|line| {
         let (name, kind) = line.split_once(' ').expect("a name and a type");
         let ends = if kind == "histogram" { &["_bucket", "_count", "_sum"][..] } else { &[""] };
         ends.iter().map(move |end| format!("{name}{end}"))
@@ -107,8 +98,10 @@ async fn a_node_logs_json_and_measures_its_process_backups_and_followers() {
         let (text, name) = (scrape(&cluster, node).await, format!("quorate_{name} "));
         text.lines().any(|line| line.strip_prefix(&name).is_some_and(|value| value != "0"))
     };
-    let of_process = ["process_cpu_seconds", "process_resident_bytes", "shard_log_sync_us"];
-    for name in of_process.into_iter().chain(["backup_timestamp_seconds", "backup_failures"]) {
+    let of_process =
+        ["process_cpu_seconds_total", "process_resident_bytes", "shard_log_sync_seconds_total"];
+    for name in of_process.into_iter().chain(["backup_timestamp_seconds", "backup_failures_total"])
+    {
         assert!(is_positive(0, name).await, "{name}");
     }
     let lags = async |node| is_positive(node, "shard_replicas_lagging").await;

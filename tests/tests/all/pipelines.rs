@@ -122,10 +122,11 @@ async fn the_writes_of_a_pipeline_share_their_calls() {
         let line = |item| [(INSERT, 100 * round + item, item), (UPDATE, item, 1)];
         let steps: Vec<Step> = (1..=20).flat_map(line).collect();
         client.run("BEGIN").await;
-        let before = crate::metrics::value_of(&cluster, node, "quorate_rpc_calls").await;
+        let before = crate::metrics::value_of(&cluster, node, "quorate_rpc_calls_total").await;
         assert_eq!(client.pipeline(&steps).await.len(), 100);
-        least =
-            least.min(crate::metrics::value_of(&cluster, node, "quorate_rpc_calls").await - before);
+        least = least.min(
+            crate::metrics::value_of(&cluster, node, "quorate_rpc_calls_total").await - before,
+        );
         client.run("COMMIT").await;
     }
     assert!(least <= 2, "{least} calls instead of one for the rows and one for the locks");

@@ -110,7 +110,8 @@ async fn conditions_hold_with_shard_groups_and_procedures_when_a_node_is_killed(
     assert!(said.contains("stored functions"), "{said}");
     let mut forwarded = 0;
     for node in [0, 2] {
-        forwarded += crate::metrics::value_of(&cluster, node, "quorate_forwarded_statements").await;
+        forwarded +=
+            crate::metrics::value_of(&cluster, node, "quorate_forwarded_statements_total").await;
     }
     assert!(forwarded > 0, "{said}");
 }
