@@ -60,7 +60,7 @@ pub enum StatementKind {
     SetCharacteristics(TxnModes),
     /// `SET`; `true`: `LOCAL`.
     Set(String, SetValue, bool),
-    /// `SELECT txn_status('token')` and related functions.
+    /// `SELECT txn_status('token')`
     TxnStatus(TxnStatusCall),
     /// `SHOW`; `None`: `ALL`.
     Show(Option<String>),

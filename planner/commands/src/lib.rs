@@ -39,4 +39,4 @@ pub use schedules::ScheduleCommand;
 pub use sets::SetValue;
 pub use split::{SplitTarget, bucket_of, group_of, key_span, split_keys};
 pub use statement::{Statement, parse};
-pub use txn_status::{TokenSource, TxnStatusCall, TxnStatusQuery};
+pub use txn_status::{TokenSource, TxnStatusCall};

@@ -133,16 +133,16 @@ fn locking_clauses_keep_their_strength() {
 }
 
 /// The function a text asks for, and what its column is called.
-fn fate(text: &str) -> (TxnStatusQuery, String) {
+fn fate(text: &str) -> (TokenSource, String) {
     match kind(text) {
-        StatementKind::TxnStatus(TxnStatusCall { query, column }) => (query, column),
+        StatementKind::TxnStatus(TxnStatusCall { token, column }) => (token, column),
         other => panic!("{text}: {other:?}"),
     }
 }
 
 #[test]
 fn txn_status_is_a_command_only_where_it_stands_alone() {
-    let token = |source, column: &str| (TxnStatusQuery::TxnStatus(source), column.to_owned());
+    let token = |source: TokenSource, column: &str| (source, column.to_owned());
     let text = TokenSource::Text("a".into());
     assert_eq!(fate("select txn_status('a')"), token(text.clone(), "txn_status"));
     assert_eq!(fate("select TXN_STATUS('a') as \"S\""), token(text, "S"));
@@ -154,6 +154,7 @@ fn txn_status_is_a_command_only_where_it_stands_alone() {
     }
     for text in [
         "select txn_status from t",
+        "select pg_xact_status('7')",
         "select txn_status('a') from t",
         "select txn_status(b) from t",
         "select txn_status('a') where true",
@@ -181,20 +182,6 @@ fn txn_status_takes_a_literal_or_a_parameter() {
         assert!(error.message.ends_with(what), "{text}: {}", error.message);
         assert_eq!(error.position, place, "{text}");
     }
-}
-
-#[test]
-fn the_status_of_an_id_alone_takes_a_bigint() {
-    let status = |source, column: &str| (TxnStatusQuery::XactStatus(source), column.to_owned());
-    let seven = TokenSource::Text("7".into());
-    assert_eq!(fate("select pg_xact_status(7)"), status(seven.clone(), "pg_xact_status"));
-    assert_eq!(fate("select txid_status('7')"), status(seven, "txid_status"));
-    let given = status(TokenSource::Parameter, "pg_xact_status");
-    assert_eq!(fate("select pg_xact_status($1)"), given);
-    assert_eq!(fate("select pg_xact_status($1::xid8)"), given);
-    let cast = status(TokenSource::Text("123".into()), "pg_xact_status");
-    assert_eq!(fate("select pg_xact_status('123'::xid8)"), cast);
-    assert_eq!(fate("select pg_xact_status(cast(123 as bigint))"), cast);
 }
 
 #[test]

@@ -107,7 +107,7 @@ impl PreparedStatement {
         }
         match (&self.args, &self.statement.kind) {
             (Some(_), _) => &[],
-            (None, StatementKind::TxnStatus(txn_status)) => tokens::parameters(&txn_status.query),
+            (None, StatementKind::TxnStatus(txn_status)) => tokens::parameters(txn_status),
             (None, _) => self.param_types(),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_kvclient::tokens::{Token, id_in};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
-use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall, TxnStatusQuery};
+use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall};
 use quorate_planner::plan::OutColumn;
 use quorate_planner::types::PgType;
 use quorate_proto::Feature;
@@ -89,26 +89,14 @@ impl Transaction {
         Ok(())
     }
 
-    /// Runs `SELECT txn_status('token')` and related functions.
+    /// Runs `SELECT txn_status('token')`.
     pub(crate) async fn txn_status(
         &self,
         cluster: &Cluster,
         call: &TxnStatusCall,
         params: &[Datum<'static>],
     ) -> Result<RowSource, SqlError> {
-        let token = match &call.query {
-            TxnStatusQuery::TxnStatus(source) => {
-                self.token_named(cluster, &given(source, params)?).await?
-            }
-            TxnStatusQuery::XactStatus(source) => {
-                let id = given(source, params)?;
-                let id = id.trim().parse::<u64>().map_err(|_| {
-                    let message = format!("invalid input syntax for type xid8: \"{id}\"");
-                    SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
-                })?;
-                Token::of_id(id)
-            }
-        };
+        let token = self.token_named(cluster, &given(&call.token, params)?).await?;
         let status = self.kv.token_status(&token).await?;
         let rows = vec![vec![status.word().to_string()]];
         Ok(RowSource::of_texts(&[&call.column], rows))
@@ -121,11 +109,10 @@ pub(crate) fn columns(call: &TxnStatusCall) -> Arc<[OutColumn]> {
 }
 
 /// The parameter types of the call.
-pub(crate) fn parameters(query: &TxnStatusQuery) -> &'static [PgType] {
-    match query {
-        TxnStatusQuery::TxnStatus(TokenSource::Parameter) => &[PgType::Text],
-        TxnStatusQuery::XactStatus(TokenSource::Parameter) => &[PgType::Int8],
-        _ => &[],
+pub(crate) fn parameters(call: &TxnStatusCall) -> &'static [PgType] {
+    match call.token {
+        TokenSource::Parameter => &[PgType::Text],
+        TokenSource::Text(_) => &[],
     }
 }
 
@@ -135,7 +122,6 @@ fn given(source: &TokenSource, params: &[Datum<'static>]) -> Result<String, SqlE
         (TokenSource::Parameter, Some(Datum::Bytes(text))) => {
             Ok(String::from_utf8_lossy(text).into_owned())
         }
-        (TokenSource::Parameter, Some(Datum::Int(id))) => Ok(id.to_string()),
         (TokenSource::Parameter, _) => {
             let message = "the transaction that is asked about must not be NULL";
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
