@@ -124,7 +124,7 @@ impl Move {
         let source = read(&mut self.postgres).await?;
         let found = read(&mut self.quorate).await?;
         let now = Agreed { postgres: digests(&source), quorate: digests(&found) };
-        // A move that an earlier release has begun has no record.
+        // There is no record if the source's schema has changed during the copy.
         let earlier = self.agreed().await?;
         let then =
             earlier.unwrap_or_else(|| Agreed { quorate: digests(&found), ..Agreed::default() });

@@ -191,7 +191,6 @@ pub async fn run(options: &ServerArgs, tables_only: bool, accepts_schema: bool) 
     }
     // A switch that was killed while it prepared has left its slot.
     this.reverse_link().remove().await?;
-    this.link().confine_role().await?;
     this.link().resume().await?;
     if accepts_schema {
         this.accept_schema().await?;

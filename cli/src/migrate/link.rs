@@ -162,30 +162,14 @@ impl Link<'_> {
             identifier(&known.database),
         );
         self.leader.run(&create).await?;
-        self.confine_role().await?;
+        let database = literal(&self.leader.server.target.database);
+        self.leader
+            .run(&format!("ALTER ROLE {role} SET quorate.only_database = {database}"))
+            .await?;
         target.user.clone_from(&self.name);
         // Without the authority's file, the password proves that the server is the right one.
         let binding = if options.certs_dir.is_some() { " channel_binding=require" } else { "" };
         Ok(format!("{}{binding} password={password}", target.conninfo(given.is_some())))
-    }
-
-    /// Keeps the role with which PostgreSQL follows from all other databases. An earlier release
-    /// has let it read them.
-    pub async fn confine_role(&mut self) -> Outcome {
-        if self.leader.side() == Side::Postgres {
-            return Ok(());
-        }
-        let role = &self.name;
-        let database = literal(&self.leader.server.target.database);
-        self.leader.run(&format!("REVOKE pg_read_all_data FROM {role}")).await?;
-        let limit = format!("ALTER ROLE {role} SET quorate.only_database = {database}");
-        match self.leader.run(&limit).await {
-            Err(error) if matches!(error.code(), Some("42602" | "42704")) => {
-                eprintln!("Upgrade the nodes, or {role} can follow other databases too.");
-                Ok(())
-            }
-            done => done,
-        }
     }
 
     /// Drops the role with which PostgreSQL follows, on the side that has it.

@@ -178,20 +178,8 @@ impl Wire {
         }
     }
 
-    /// A password on whose normalization libpq and our SCRAM client disagree is tried in libpq's
-    /// form first, and then in the form that earlier releases stored.
     async fn connect_to(place: &Place, target: &Target) -> Result<Self, String> {
         let target = &Target { password: target.password_at(place), ..target.clone() };
-        if let Some(password) = target.password.as_deref().and_then(equivalent_for_rfc_client) {
-            let as_libpq = Target { password: Some(password), ..target.clone() };
-            if let Ok(wire) = Self::log_in(place, &as_libpq).await {
-                return Ok(wire);
-            }
-        }
-        Self::log_in(place, target).await
-    }
-
-    async fn log_in(place: &Place, target: &Target) -> Result<Self, String> {
         let (stream, binding) = open(place, target).await?;
         let mut wire = Self {
             stream,
@@ -303,7 +291,8 @@ impl Wire {
         password: &[u8],
         (mechanism, binding): (&str, sasl::ChannelBinding),
     ) -> io::Result<()> {
-        let mut scram = ScramSha256::new(password, binding);
+        let as_libpq = equivalent_for_rfc_client(password);
+        let mut scram = ScramSha256::new(as_libpq.as_deref().unwrap_or(password), binding);
         let mut out = BytesMut::new();
         frontend::sasl_initial_response(mechanism, scram.message(), &mut out)?;
         self.write(&out).await?;

@@ -142,8 +142,9 @@ async fn passwords_are_normalized_bound_and_not_guessed_quickly() {
         Ok(psql) => assert!(psql.status.success(), "{psql:?}"),
         Err(error) => eprintln!("SKIPPED logging in with psql: {error}"),
     }
-    // Earlier releases stored this password as `pwa`.
-    assert_eq!(sql(&url("bob:pwᵃ"), "SELECT 1").as_deref(), Ok("1"));
+    // The RFC would normalize this password to `pwa`.
+    let said = sql(&url("bob:pwᵃ"), "SELECT 1").expect_err("another password");
+    assert!(said.contains("password authentication failed"), "{said}");
     let said = sql(&format!("{first}&channel_binding=require"), "SELECT 1").expect_err("unbound");
     assert!(said.contains("channel binding is required"), "{said}");
 
