@@ -10,7 +10,7 @@ use quorate_kvclient::table_locks::TableLocks;
 use quorate_planner::catalog::version_key;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::Span;
-use quorate_proto::{Feature, pb};
+use quorate_proto::pb;
 use quorate_services::schema::pins::{Pin, PinRight};
 use quorate_services::schema::reading;
 use quorate_txn::keys::next_key;
@@ -78,8 +78,6 @@ impl Gateway {
             Box::pin(self.schema.thaw_written((txn, pin), has_turn)).await?;
         }
         if self.kv.large.is_large(&intent) {
-            Box::pin(self.cluster.require(Feature::Parts)).await?;
-            intent.has_large_commits = Box::pin(self.cluster.has(Feature::LargeCommits)).await?;
             let tables = locks.as_ref().map(|locks| locks.tables.clone());
             intent.right = Some(Arc::new(LargeCommitRight { pin: pin.right(), tables }));
         } else if has_references && !intent.checks.is_empty() {

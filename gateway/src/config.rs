@@ -41,7 +41,7 @@ pub const WORKER_HELD_MAX: Duration = Duration::from_millis(50);
 /// How long a forwarded statement may take before its commit. A slower one runs in its own session,
 /// where it can be seen and canceled.
 pub const FORWARDED_RUN_MAX: Duration = Duration::from_secs(1);
-/// How long a session waits for the outcome of a forwarded statement.
+/// How long after it was sent a forwarded statement is still accepted.
 pub const FORWARDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 // Schema changes and maintenance

@@ -192,19 +192,6 @@ impl Gateway {
         })
     }
 
-    /// Tells the upgrade which format the node has found its cluster in.
-    pub fn note_format_at_start(&self, format: u32) {
-        self.schema.note_format_at_start(format);
-    }
-
-    /// Stores which databases go on folding all letters. The rise to format 44 waits for this.
-    ///
-    /// # Errors
-    /// The cluster does not answer.
-    pub async fn keep_folding_before_rise(&self) -> Result<(), SqlError> {
-        self.schema.keep_folding_before_rise().await
-    }
-
     /// Clears the storage of dropped tables that no reader needs any more (rule I3). With
     /// `searches` it also searches for leaked storage, and returns whether that was possible.
     ///

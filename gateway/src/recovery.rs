@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_kvclient::internal::write_all;
 use quorate_maintenance::backup::recovery_key;
-use quorate_planner::catalog::store::entries::database_of_entry;
 use quorate_planner::catalog::{CatalogSnapshot, SequenceDef, catalog_span};
+use quorate_planner::ddl::apply::FIRST_UNUSED_ID;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{Span, WriteOp};
 use quorate_planner::names::identifier_sql;
@@ -32,12 +32,7 @@ impl Gateway {
                 .chain(catalog.views().map(|view| view.id))
                 .chain(catalog.types().map(|def| def.id))
                 .chain(catalog.collations().map(|def| def.id))
-                .chain(
-                    catalog
-                        .all_listed()
-                        .map(|def| def.id)
-                        .filter(|id| database_of_entry(*id).is_none()),
-                )
+                .chain(catalog.all_listed().map(|def| def.id).filter(|id| id.0 < FIRST_UNUSED_ID))
                 .chain(catalog.routines().map(|routine| routine.id));
             let is_recovered = |keys: &Span| {
                 let meets = |span: &Span| span.end.is_empty() || keys.start < span.end;

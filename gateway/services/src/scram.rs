@@ -309,8 +309,6 @@ mod tests {
             let as_libpq = saslprep::equivalent_for_rfc_client(password.as_bytes());
             assert_eq!(login(Some(&kept), as_libpq.expect("they differ"), false), Ok(true));
             assert_eq!(login(Some(&kept), password, false), Ok(false));
-            // Earlier releases stored this verifier.
-            assert_eq!(login(Some(&scram_sha_256(password.as_bytes())), password, false), Ok(true));
         }
     }
 

@@ -16,7 +16,7 @@ use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{SystemClass, system_key};
 use serde::de::DeserializeOwned;
@@ -70,7 +70,7 @@ pub struct Progress {
     pub position: u64,
     /// The commit position of a transaction to skip.
     pub skip: Option<u64>,
-    /// As in [`Status`], which gets it only later. A worker of an earlier release resets it.
+    /// As in [`Status`], which gets it only later.
     #[serde(default)]
     pub missing_rows: u64,
 }
@@ -78,7 +78,7 @@ pub struct Progress {
 /// How far a table is copied. It commits with the rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableState {
-    /// The local table, whatever its name. An earlier release may have left it out.
+    /// The local table, whatever its name. A stored state may lack it.
     #[serde(default)]
     pub table: Option<ObjectId>,
     /// The only worker that may copy it.
@@ -351,18 +351,9 @@ impl Subscriptions {
         Arc::new(Self { kv: kv.clone(), cluster: cluster.clone(), changed, seen })
     }
 
-    /// A transaction, if the cluster's format has subscriptions.
-    async fn reader(&self) -> SqlResult<Option<Txn>> {
-        let may_exist = self.cluster.has(Feature::Subscriptions).await?;
-        Ok(may_exist.then(|| Txn::begin(self.kv.clone(), true)))
-    }
-
     /// All subscriptions.
     pub async fn list(&self) -> SqlResult<Vec<Subscription>> {
-        match self.reader().await? {
-            Some(txn) => all(&txn).await,
-            None => Ok(Vec::new()),
-        }
+        all(&Txn::begin(self.kv.clone(), true)).await
     }
 
     /// The subscription of a name in a database.
@@ -372,7 +363,7 @@ impl Subscriptions {
 
     /// The definition and the status of each subscription.
     pub async fn survey(&self) -> SqlResult<Vec<(Definition, Status)>> {
-        let Some(txn) = self.reader().await? else { return Ok(Vec::new()) };
+        let txn = Txn::begin(self.kv.clone(), true);
         let mut found = Vec::new();
         for definition in definitions(&txn).await? {
             let status = get(&txn, Kind::Status.key(definition.id, "")).await?;

@@ -16,7 +16,7 @@ use quorate_kvclient::claims::{self, Claim};
 use quorate_kvclient::retry::retrying;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::error::{SqlError, SqlResult};
-use quorate_proto::{Feature, NodeId, pb};
+use quorate_proto::{NodeId, pb};
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
@@ -50,8 +50,8 @@ pub struct Task {
     pub interval: Duration,
 }
 
-/// The tasks that this node owns. Before format 42 it stores no claims for them.
-type Owned = BTreeMap<&'static str, Option<Claim>>;
+/// The tasks that this node owns.
+type Owned = BTreeMap<&'static str, Claim>;
 
 /// Runs the tasks of one gateway.
 pub struct Tasks {
@@ -86,13 +86,7 @@ impl Tasks {
     pub async fn claim(&self) -> SqlResult<()> {
         let loads = self.cluster.report().await?.loads;
         let names = &self.wanted.lock().clone();
-        let owned = if self.cluster.has(Feature::Claims).await? {
-            retrying(|| self.take_free(names, &loads)).await?
-        } else {
-            // Earlier releases give their duties to the live node with the lowest id.
-            let first = loads.iter().filter(|load| load.up).map(|load| NodeId(load.node_id)).min();
-            names.iter().filter(|_| first == Some(self.node())).map(|name| (*name, None)).collect()
-        };
+        let owned = retrying(|| self.take_free(names, &loads)).await?;
         self.owned.send_replace(owned);
         Ok(())
     }
@@ -101,12 +95,12 @@ impl Tasks {
         let txn = Txn::begin(self.kv.clone(), true);
         let stored = Claim::all(&txn).await?;
         let mut owned = self.owned.borrow().clone();
-        owned.retain(|name, claim| claim.is_some() && claim.as_ref() == stored.get(*name));
+        owned.retain(|name, claim| stored.get(*name) == Some(&*claim));
         for name in names {
             let last = stored.get(*name);
             let is_free = last.is_none_or(|last| may_take(loads, self.node(), last.node));
             if is_free && !owned.contains_key(name) {
-                owned.insert(name, Some(Claim::take(&txn, name, last, self.node())?));
+                owned.insert(name, Claim::take(&txn, name, last, self.node())?);
             }
         }
         txn.commit_writes().await.map(|()| owned)
@@ -120,13 +114,13 @@ impl Tasks {
         let mut owned = self.owned.subscribe();
         loop {
             drop(owned.wait_for(|owned| is_shared || owned.contains_key(name)).await);
-            let claim = owned.borrow().get(name).cloned().flatten();
+            let claim = owned.borrow().get(name).cloned();
             let owner = if is_shared { 0 } else { self.node().0 };
             let listed = pb::Job { job_id, description: name.into(), ..pb::Job::default() };
             let job = self.jobs.add_task(pb::Job { node_id: owner, ..listed });
             let mut state = S::default();
             let mut failures = 0;
-            while is_shared || owned.borrow().get(name) == Some(&claim) {
+            while is_shared || claim.is_some() && owned.borrow().get(name) == claim.as_ref() {
                 let work = claims::under(claim.clone(), round(context, &mut state));
                 let done = AssertUnwindSafe(CURRENT.scope(job.clone(), work)).catch_unwind().await;
                 let error = done.unwrap_or_else(|_| Err(SqlError::internal("it panicked"))).err();

@@ -11,8 +11,7 @@
 //!   gateway may claim them; meanwhile every gateway does so for its sessions (rules W8 and W9).
 //! * A session that has lost a lock anyway, because its gateway was cut off for longer, commits no
 //!   write (rule W7), and is terminated. While it may have lost one, it runs no query (rule W8).
-//! * Each database has its own locks. Until the cluster's format says so, a session also takes the
-//!   key that older nodes use in all databases (rule W10).
+//! * Each database has its own locks (rule W10).
 //! * A key is held at its leader as long as it is counted here, and in the counted mode.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,14 +27,13 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{LockStrength, LockWait};
 use quorate_planner::session::advisory::AdvisoryCall as Call;
 use quorate_planner::session::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
-use quorate_proto::{Feature, Timestamp, pb};
-use quorate_services::cluster::Cluster;
+use quorate_proto::{Timestamp, pb};
 use quorate_services::schema::step_locks::AdvisoryLocks;
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 use quorate_txn::injected_bugs::Bug;
 
 use quorate_kvclient::KvClient;
-use quorate_kvclient::advisory_keys::{FIRST_DATABASE, row_of, row_of_table};
+use quorate_kvclient::advisory_keys::{row_of, row_of_table};
 use quorate_kvclient::grants::Grants;
 use quorate_kvclient::locks::{Locks, Wanted};
 use quorate_kvclient::runtime;
@@ -73,7 +71,7 @@ pub struct SavedCounts(Arc<BTreeMap<Bytes, Count>>);
 struct State {
     /// Shared with checkpoints until it changes.
     counts: Arc<BTreeMap<Bytes, Count>>,
-    /// The keys that only an undone attempt or an unfinished call of the statement has locked.
+    /// The keys that only an undone attempt of the statement has locked.
     kept: BTreeSet<Bytes>,
     info: StatementInfo,
     /// The sleeps of the running statement, which another attempt skips.
@@ -103,7 +101,6 @@ impl State {
 /// The advisory locks of a session.
 pub struct Advisory {
     kv: Arc<KvClient>,
-    cluster: Arc<Cluster>,
     database: ObjectId,
     locks: Locks,
     session: u64,
@@ -121,10 +118,9 @@ impl fmt::Debug for Advisory {
 
 impl Advisory {
     /// Creates the state of a session that holds no locks.
-    pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>, database: ObjectId) -> Arc<Self> {
+    pub fn new(kv: &Arc<KvClient>, database: ObjectId) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             kv: kv.clone(),
-            cluster: cluster.clone(),
             database,
             locks: Locks::new(kv),
             session: u64::try_from(runtime::random_u128() >> 64).unwrap_or_default().max(1),
@@ -476,74 +472,39 @@ impl AdvisoryLocks for Advisory {
 }
 
 impl Advisory {
-    /// The key by which older nodes know a lock, if it differs from that of the session's database.
-    fn older_row(&self, key: AdvisoryKey) -> Option<Bytes> {
-        (self.database != FIRST_DATABASE).then(|| row_of(FIRST_DATABASE, key))
-    }
-
     async fn lock(&self, key: AdvisoryKey, asked: Asked) -> Result<bool, SqlError> {
         let strength = if asked.shared { LockStrength::Share } else { LockStrength::Update };
         let wait = if asked.waits { LockWait::Block } else { LockWait::NoWait };
-        let is_granted = async |row: Bytes| match self.ask(row, strength, wait).await {
-            Err(e) if e.sqlstate == SqlState::LOCK_NOT_AVAILABLE && !asked.waits => Ok(false),
-            other => other.map(|()| true),
-        };
         let row = row_of(self.database, key);
-        let older =
-            self.older_row(key).filter(|_| !self.cluster.is_known_to_have(Feature::DatabaseLocks));
-        if let Some(older) = &older {
-            if !is_granted(older.clone()).await? {
+        match self.ask(row.clone(), strength, wait).await {
+            Err(e) if e.sqlstate == SqlState::LOCK_NOT_AVAILABLE && !asked.waits => {
                 return Ok(false);
             }
-            self.keep(older);
+            other => other?,
         }
-        if !is_granted(row.clone()).await? {
-            return Ok(false);
-        }
-        for row in older.into_iter().chain([row]) {
-            match (asked.in_txn, asked.shared) {
-                (true, _) => self.count_in_txn(row),
-                (false, true) => self.count(row, |count| count.shared += 1),
-                (false, false) => self.count(row, |count| count.exclusive += 1),
-            }
+        match (asked.in_txn, asked.shared) {
+            (true, _) => self.count_in_txn(row),
+            (false, true) => self.count(row, |count| count.shared += 1),
+            (false, false) => self.count(row, |count| count.exclusive += 1),
         }
         Ok(true)
     }
 
-    /// Keeps a key that was just granted, while the call waits for another one.
-    fn keep(&self, row: &Bytes) {
-        let mut state = self.state.lock();
-        if !state.counts.contains_key(row) {
-            state.kept.insert(row.clone());
-        }
-        drop(state);
-        self.watch();
-    }
-
     async fn unlock(&self, key: AdvisoryKey, shared: bool) -> bool {
-        let mut free = Vec::new();
-        let had = {
+        let row = row_of(self.database, key);
+        let had;
+        {
             let mut state = self.state.lock();
-            let mut take = |row: Bytes| {
-                let Some(count) = state.counts_mut().get_mut(&row) else { return false };
-                let which = if shared { &mut count.shared } else { &mut count.exclusive };
-                let had = *which > 0;
-                *which = which.saturating_sub(1);
-                if count.is_none() {
-                    state.counts_mut().remove(&row);
-                    free.push(row);
-                }
-                had
-            };
-            let had = take(row_of(self.database, key));
-            if let Some(older) = self.older_row(key) {
-                take(older);
+            let Some(count) = state.counts_mut().get_mut(&row) else { return false };
+            let which = if shared { &mut count.shared } else { &mut count.exclusive };
+            had = *which > 0;
+            *which = which.saturating_sub(1);
+            if !count.is_none() {
+                return had;
             }
-            had
-        };
-        if !free.is_empty() {
-            self.release_keys(&free).await;
+            state.counts_mut().remove(&row);
         }
+        self.release_keys(&[row]).await;
         had
     }
 

@@ -106,13 +106,9 @@ impl Executor {
             gateway: _, guest: _, planner_settings: _, surroundings: _, boundaries: _,
             forwarding: _, recorder: _, resolved: _,
         } = self;
-        let is_login = settings.cached().session_user.is_none();
         temporary.in_use.is_none()
             // Only a commit here validates the locks (rule W7).
             && !advisory.holds_any()
             && settings.own_value(TOKEN_SETTING).is_none_or(String::is_empty)
-            // Release 0.1.0 would run the statement as the login, and others find a role by name.
-            && (self.gateway.cluster.has_every_feature()
-                || is_login && self.privileges().has_chosen_name(settings))
     }
 }

@@ -246,7 +246,7 @@ impl Executor {
             planner_settings.database = name.as_ref().to_owned();
         }
         let database = gateway.catalog().current().database_id(home.as_deref());
-        let advisory = Advisory::new(gateway.kv(), &gateway.cluster, database);
+        let advisory = Advisory::new(gateway.kv(), database);
         Self {
             slots: SessionSlots::new(&gateway.slots, database),
             txn: Transaction::new(&gateway, home.clone(), advisory.clone()),

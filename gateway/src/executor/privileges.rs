@@ -217,12 +217,6 @@ impl Privileges {
         }
     }
 
-    /// Whether the role of `SET ROLE`, if any, still has the name by which it was chosen.
-    pub(super) fn has_chosen_name(&self, settings: &SessionSettings) -> bool {
-        let chosen = settings.cached().role.as_deref();
-        chosen.is_none_or(|name| name == self.catalog.access().name_of(self.role))
-    }
-
     /// `session_user`. The name that the session has `given` may be another role's by now.
     pub(super) fn session_name<'a>(&'a self, given: &'a str) -> &'a str {
         match self.is_open && self.session_user == FIRST {
@@ -504,11 +498,10 @@ impl Privileges {
         settings: &SessionSettings,
         op: &DdlOp,
         origin: Origin,
-        is_new_format: bool,
     ) -> Result<BoundDdl, SqlError> {
         let catalog = &self.catalog;
         let mut op = op.clone();
-        // An earlier release accepted what is refused here, and its objects must load from a dump.
+        // PostgreSQL accepts what is refused here, and its dumps must load.
         let mut warnings = Vec::new();
         let mut unless_dumped = |checked: Result<(), SqlError>, outcome: &str| match checked {
             Err(error)
@@ -522,8 +515,7 @@ impl Privileges {
             other => other,
         };
         unless_dumped(op.check_deferral(), "the key is checked at once")?;
-        let placed = stored_by(&op).map_or(Ok(()), |(level, name, _)| check_level(name, level));
-        unless_dumped(placed, "has no effect, as in the dumped database")?;
+        stored_by(&op).map_or(Ok(()), |(level, name, _)| check_level(name, level))?;
         // Dumps from other clusters name owners that do not exist here.
         let skips_owner = self.is_open && !settings.cached().checks_bodies;
         match &mut op {
@@ -553,7 +545,7 @@ impl Privileges {
                 let role = Some(self.role);
                 let is_owner = matches!(access, AccessOp::Owner { .. });
                 let skips_missing = if is_owner { skips_owner } else { self.is_open };
-                access.issued_by(Issuer { role, skips_missing, is_new_format });
+                access.issued_by(Issuer { role, skips_missing });
             }
             _ => {}
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use quorate_kvclient::advisory_keys::{FIRST_DATABASE, Subject, row_of, subject_of};
+use quorate_kvclient::advisory_keys::{Subject, subject_of};
 use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::databases::MAIN;
@@ -204,8 +204,7 @@ impl ClusterSessions {
         answer
     }
 
-    /// Passes a client's cancel request to the node of its session, which checks the secret. It
-    /// has no signal, so a release that does not know the secret cancels nothing.
+    /// Passes a client's cancel request to the node of its session, which checks the secret.
     pub(crate) async fn cancel(&self, pid: i32, secret: i32) {
         let request = pb::SessionsRequest {
             pid: Some(pid),
@@ -240,12 +239,7 @@ impl ClusterSessions {
         let connector = self.cluster.connector();
         let Some(here) = connector.this_node() else { return };
         let copy = async |(node, after)| {
-            // With `events`, an earlier release answers with those, and not with all its sessions.
-            let request = pb::SessionsRequest {
-                history_after: Some(after),
-                events: true,
-                ..Default::default()
-            };
+            let request = pb::SessionsRequest { history_after: Some(after), ..Default::default() };
             self.neighbours.add(Vec::from_iter(self.ask_node(node, request).await), second);
         };
         join_all(self.neighbours.wanted(connector.nodes(), here).into_iter().map(copy)).await;
@@ -386,17 +380,10 @@ impl ClusterSessions {
         let sessions: BTreeMap<_, _> = sessions.iter().map(|row| (row.lock_session, row)).collect();
         let (catalog, now) = (self.catalog.current(), self.kv.clock().physical().to_micros());
         let mut listed = BTreeSet::new();
-        let mut advisory = BTreeSet::new();
         let row = |lock: &pb::RowLock| {
             let (session, (on, mode)) = (sessions.get(&session_of(lock))?, shown(&catalog, lock)?);
             if let Locked::Relation(table) | Locked::Object(table) = on
                 && !listed.insert((session.pid, table, mode))
-            {
-                return None;
-            }
-            // During an upgrade, an advisory lock has two keys (rule W10).
-            if let Locked::Advisory(key) = on
-                && !advisory.insert((session.pid, row_of(FIRST_DATABASE, key), mode))
             {
                 return None;
             }
@@ -443,7 +430,7 @@ impl ClusterSessions {
 
     async fn prepared_within(&self, limit: Duration) -> Listing<Prepared> {
         let late = "the range of the prepared transactions does not answer";
-        let listed = runtime::within(limit, self.cluster.prepared_transactions()).await;
+        let listed = runtime::within(limit, self.kv.list_prepared()).await;
         match listed.unwrap_or_else(|| Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, late))) {
             Ok(rows) => Listing { rows, gap: None },
             Err(error) => Listing { rows: Vec::new(), gap: Some(error) },
@@ -524,9 +511,7 @@ impl ActivityAccess for ClusterSessions {
             database: prepared.database,
             name: prepared.name,
         };
-        Box::pin(async move {
-            Ok(self.cluster.prepared_transactions().await?.into_iter().map(row).collect())
-        })
+        Box::pin(async move { Ok(self.kv.list_prepared().await?.into_iter().map(row).collect()) })
     }
 
     fn blockers_of(&self, pid: i32, coverage: Coverage) -> BoxFuture<'_, Listing<i32>> {

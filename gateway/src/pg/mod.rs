@@ -243,7 +243,8 @@ async fn serve_one(
     if gateway.is_open() && address.is_some_and(|from| !from.ip().is_loopback()) {
         wire.put(&reply::message(Answer::Notice(&open_to_all())))?;
     }
-    get_ready(&mut wire, &gateway, &mut stopping).await?;
+    wire.put(&reply::ready(Status::Idle))?;
+    wire.flush().await?;
     serve_session(
         &gateway,
         Connection::new(wire, session, stopping.clone(), replicates),
@@ -251,23 +252,6 @@ async fn serve_one(
         stopping,
     )
     .await
-}
-
-/// Completes the startup, and then waits for a pending upgrade, so that the wait does not count
-/// towards the client's connect timeout.
-async fn get_ready(
-    wire: &mut Wire,
-    gateway: &Gateway,
-    stopping: &mut Stopping,
-) -> Result<(), WireError> {
-    wire.put(&reply::ready(Status::Idle))?;
-    wire.flush().await?;
-    tokio::select! {
-        biased;
-        () = gateway.schema.await_upgrade() => {}
-        () = stopping.reached(Stage::Draining) => {}
-    }
-    Ok(())
 }
 
 /// Serves a session, ends it, and then closes its connection.

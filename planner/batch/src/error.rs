@@ -7,7 +7,6 @@ use std::error::Error;
 use std::io;
 use std::iter::successors;
 
-use datafusion::arrow::error::ArrowError;
 use datafusion::common::{DataFusionError, Result as DfResult};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -54,10 +53,6 @@ pub fn from_datafusion(error: DataFusionError) -> SqlError {
     match error.find_root() {
         DataFusionError::ResourcesExhausted(message) => {
             SqlError::new(SqlState::OUT_OF_MEMORY, message.clone())
-        }
-        // The filters of earlier releases also use DataFusion's own arithmetic.
-        DataFusionError::ArrowError(inner, _) if matches!(**inner, ArrowError::DivideByZero) => {
-            SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
         }
         other => quorate_types::error::regular_expression_or_internal(other.strip_backtrace()),
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_bind::tree::{Col, RoutineCall, SystemTable, Trigger};
 use quorate_catalog::CatalogSnapshot;
-use quorate_catalog::features::Feature;
 use quorate_catalog::kv::{KvTxn, ScanProgram};
 use quorate_catalog::triggers::TriggerEvent;
 use quorate_functions::call::Call;
@@ -189,15 +188,6 @@ pub trait Session: Debug + Send + Sync {
 
     /// The transaction's deferred checks. Without them, every constraint is checked at once.
     fn deferred(&self) -> Option<&Deferred>;
-
-    /// Whether the cluster is known to have the newest format, so that nothing needs a check.
-    fn has_every_feature(&self) -> bool;
-
-    /// Whether the cluster's format is known to have a feature.
-    fn is_known_to_have(&self, feature: Feature) -> bool;
-
-    /// Fails with `55000` unless the cluster's format has a feature.
-    fn require(&self, feature: Feature) -> BoxFuture<'static, SqlResult<()>>;
 }
 
 /// Which executor runs the subtrees that both can run.

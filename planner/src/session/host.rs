@@ -18,7 +18,6 @@ use quorate_catalog::routines::{RoutineDef, built_in};
 use quorate_catalog::store::lookups::Dependencies;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_procedural::{Compiled, Host, Request, Response, Undo};
-use quorate_proto::Feature;
 use quorate_rows::plan::Planning;
 use quorate_rows::{Demands, Engine, Nesting, Placement};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -256,10 +255,7 @@ impl SessionValues {
             }
             // Most settings do not concern the text of values.
             let _ = quorate_bind::settings::assign(&mut session.style, &format!("{name}={value}"));
-            // All nodes must compute an index on a routine alike.
-            if quorate_rows::Session::is_known_to_have(self, Feature::Letters) {
-                quorate_bind::settings::assign_unrecorded(&mut session.style, name, value);
-            }
+            quorate_bind::settings::assign_unrecorded(&mut session.style, name, value);
             if let Some(Routines { is_background, overrides, .. }) = &mut session.routines {
                 *is_background &= path.is_none();
                 overrides.settings.retain(|(known, _)| known != name);
@@ -352,7 +348,7 @@ impl Host for SessionValues {
                 "session_authorization" if *value != self.context.session_user => {
                     return Err(SqlError::unsupported("SET session_authorization for a routine"));
                 }
-                // A dump or an earlier release may have stored any value.
+                // A dump may have stored any value.
                 _ if let Some(settings) = &self.settings => {
                     settings.check_supported(name, value).map_err(|error| {
                         let routine = def.name.sql();

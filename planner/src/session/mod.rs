@@ -49,7 +49,6 @@ use quorate_functions::call::Call;
 use quorate_functions::cast::string;
 use quorate_functions::session::{self as names, SessionValue};
 use quorate_functions::{inquiries, row_ids};
-use quorate_proto::Feature;
 use quorate_rows::SearchEffort;
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
@@ -213,21 +212,6 @@ fn rows<T>(all: &[T], table: &SystemTable, value: impl Fn(&T, &str) -> Datum<'st
 }
 
 impl Session for SessionValues {
-    fn has_every_feature(&self) -> bool {
-        self.node.as_ref().is_none_or(|node| node.has_every_feature())
-    }
-
-    fn is_known_to_have(&self, feature: Feature) -> bool {
-        self.node.as_ref().is_none_or(|node| node.is_known_to_have(feature))
-    }
-
-    fn require(&self, feature: Feature) -> BoxFuture<'static, SqlResult<()>> {
-        match self.node.clone() {
-            Some(node) => node.require_feature(feature),
-            None => Box::pin(std::future::ready(Ok(()))),
-        }
-    }
-
     fn value(&self, which: SessionValue) -> Datum<'static> {
         let local = || self.style.zone.local(self.txn_time_us);
         match which {

@@ -12,7 +12,6 @@ use quorate_catalog::roles::predefined::READ_ALL_STATS;
 use quorate_catalog::roles::{On, Rights, Sort, denied};
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_functions::session::{CLOCK, DATABASE_SIZE};
-use quorate_proto::Feature;
 use quorate_rows::{Reply, Session as _};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -31,15 +30,6 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
 
     /// A position in the stream of changes that follows every commit which has been acknowledged.
     fn stream_position(self: Arc<Self>) -> BoxFuture<'static, u64>;
-
-    /// Whether the cluster is known to have the newest format, so that nothing needs a check.
-    fn has_every_feature(&self) -> bool;
-
-    /// Whether the cluster's format is known to have a feature.
-    fn is_known_to_have(&self, feature: Feature) -> bool;
-
-    /// Fails with `55000` unless the cluster's format has a feature.
-    fn require_feature(self: Arc<Self>, feature: Feature) -> BoxFuture<'static, SqlResult<()>>;
 }
 
 /// The role and the place in which a `SHOW` command runs.

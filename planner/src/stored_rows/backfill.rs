@@ -26,7 +26,6 @@ use crate::infoschema::System;
 use crate::plan::Planner;
 use crate::program::narrowing;
 use crate::session::SessionValues;
-use crate::session::node::NodeAccess;
 
 /// A page of stored rows.
 pub type Page = [(Bytes, Bytes)];
@@ -91,7 +90,6 @@ pub struct Backfill {
     catalog: Arc<CatalogSnapshot>,
     decoder: Decoder,
     shape: Definition<RowShape>,
-    node: Option<Arc<dyn NodeAccess>>,
 }
 
 impl Planner {
@@ -105,12 +103,7 @@ impl Planner {
         catalog: &Arc<CatalogSnapshot>,
     ) -> SqlResult<Backfill> {
         let shape = index_shape(catalog, table)?;
-        Ok(Backfill {
-            catalog: Arc::clone(catalog),
-            decoder: Decoder::new(table)?,
-            shape,
-            node: None,
-        })
+        Ok(Backfill { catalog: Arc::clone(catalog), decoder: Decoder::new(table)?, shape })
     }
 
     /// What copies the rows of a table that is altered. `finished` is its definition afterwards.
@@ -147,12 +140,6 @@ impl Backfill {
         narrowing::program(&Vec::from_iter(keys.chain(read.map(|(column, _)| column.id))))
     }
 
-    /// Refuses entries that the format of the node's cluster does not have yet.
-    #[must_use]
-    pub fn within_format_of(self, node: Arc<dyn NodeAccess>) -> Self {
-        Self { node: Some(node), ..self }
-    }
-
     /// The writes that store a page of rows with the entries of all indexes. An upgrade builds the
     /// stale indexes later.
     ///
@@ -179,8 +166,7 @@ impl Backfill {
         rows: &Page,
         txn: &Arc<dyn KvTxn>,
     ) -> SqlResult<Vec<WriteOp>> {
-        let mut session = SessionValues::of_owner(&self.catalog, self.shape.bound.def.id);
-        session.node.clone_from(&self.node);
+        let session = SessionValues::of_owner(&self.catalog, self.shape.bound.def.id);
         let run = background_run(Arc::clone(txn), Arc::new(session), &self.catalog);
         let (mut detached, mut shape) = compiled(&self.shape, &run)?;
         let mut seen = HashSet::new();
@@ -190,7 +176,6 @@ impl Backfill {
             for pair in rows {
                 self.decoder.read(pair, &mut row)?;
                 shape.add_parts(&mut row, &mut detached.frame).await?;
-                shape.check_parts(&row, &mut detached.frame).await?;
                 let entry = entry_of(&self.shape.bound.def, index, &row)?;
                 // A restore and a check take the rows as they are.
                 if catalog.is_some() && entry.pair.is_some() {
@@ -308,7 +293,6 @@ impl Copying {
                     .await
                     .map_err(|error| of_column(error, &self.plan.finished.def))?;
                 shape.add_parts(&mut row, &mut new.frame).await?;
-                shape.check_parts(&row, &mut new.frame).await?;
                 let def = &self.plan.finished.def;
                 for index in def.indexes.iter().filter(|index| index.predicate.is_none()) {
                     check_float_keys(def, index, &row)?;

@@ -258,23 +258,6 @@ async fn each_database_has_its_own_locks() {
     assert!(ask(&rival, "SELECT pg_try_advisory_lock(149)").await);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn below_its_format_a_lock_also_has_the_key_of_older_nodes() {
-    let _permit = permit::light().await;
-    let mut options = Options::replicated(1, 1);
-    options.args.extend(["--max-format", "34"].map(String::from));
-    let cluster = Cluster::start(options).await;
-    // A session in the first database takes the key that an older node takes in any.
-    let [older, other, rival] = in_two_databases(&cluster).await;
-    let [lock, unlock] = ["SELECT pg_try_advisory_lock(149)", "SELECT pg_advisory_unlock(149)"];
-    assert!(ask(&other, lock).await && ask(&other, lock).await);
-    assert_eq!(text(&older, "SELECT count(*) FROM pg_locks WHERE objid = 149").await, "1");
-    assert!(ask(&other, unlock).await);
-    assert!(!ask(&older, lock).await && !ask(&rival, lock).await);
-    assert!(ask(&other, unlock).await && !ask(&other, unlock).await);
-    assert!(ask(&older, lock).await && !ask(&other, lock).await);
-}
-
 /// The trigger needs a newer catalog, in which its statement's table has changed too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_statement_starts_again_if_its_table_is_changed_while_its_trigger_waits() {

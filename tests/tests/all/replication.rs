@@ -94,37 +94,11 @@ const LAST_CHANGES: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_format_refuses_what_it_would_send_wrongly() {
+async fn a_slot_sends_a_binary_message_and_stops_at_a_dropped_publication() {
     let _permit = permit::busy().await;
-    let mut options = cluster::Options::replicated(1, 1);
-    options.args.extend(["--max-format", "38"].map(String::from));
-    let cluster = Cluster::start(options).await;
+    let cluster = Cluster::start(cluster::Options::replicated(1, 1)).await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
-    let setup = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2);
-        CREATE PUBLICATION p FOR TABLE t WITH (publish = 'insert')";
-    run(&client, setup).await;
-    let changes = [
-        "UPDATE t SET id = id + 20",
-        "DELETE FROM t; INSERT INTO t VALUES (1, 5)",
-        "INSERT INTO t VALUES (4, 4); ALTER TABLE t ALTER v TYPE text",
-    ];
-    run(&client, "UPDATE t SET id = id, v = 0").await;
-    run(
-        &client,
-        "INSERT INTO t VALUES (3, 3); DELETE FROM t WHERE id = 3; INSERT INTO t VALUES (3)",
-    )
-    .await;
-    for change in changes {
-        assert_eq!(sqlstate(&client.batch_execute(change).await.expect_err(change)), "0A000");
-    }
-    run(&client, "ALTER PUBLICATION p SET (publish = 'insert, update, delete')").await;
-    for change in &changes[..2] {
-        run(&client, change).await;
-    }
-    assert_eq!(
-        sqlstate(&client.batch_execute(changes[2]).await.expect_err("it rewrites")),
-        "0A000"
-    );
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t").await;
     run(&client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')").await;
     run(&client, "SELECT pg_logical_emit_message(false, 'p', '\\x00ff'::bytea)").await;
     let message = text(&client, "SELECT data FROM pg_logical_slot_get_changes('s', NULL, NULL)");

@@ -6,13 +6,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_kvclient::large::loading::{LoadError, Loader};
 use quorate_kvclient::{KvClient, Txn, runtime};
-use quorate_planner::error::SqlResult;
+use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::kv::{KvTxn, WriteOp};
-use quorate_proto::Feature;
 use quorate_txn::injected_bugs::Bug;
 
 use super::{Page, Sink};
-use crate::cluster::Cluster;
 use crate::jobs;
 
 /// The most bytes of the writes that are too few for a load.
@@ -44,41 +42,32 @@ impl Sink for CommitEachPage {
 }
 
 /// Commits all writes at the end, in a transaction of their own.
-pub(crate) struct OneCommit<'a> {
-    txn: Txn,
-    cluster: &'a Cluster,
-    pages: usize,
-}
+pub(crate) struct OneCommit(Txn);
 
-impl<'a> OneCommit<'a> {
-    pub fn new(kv: &Arc<KvClient>, cluster: &'a Cluster) -> Self {
+impl OneCommit {
+    pub fn new(kv: &Arc<KvClient>) -> Self {
         // A fixed snapshot holds back the safe point, which the commit must not be below (rule S1).
-        Self { txn: Txn::begin_fixed(kv.clone()), cluster, pages: 0 }
+        Self(Txn::begin_fixed(kv.clone()))
     }
 }
 
 #[async_trait]
-impl Sink for OneCommit<'_> {
+impl Sink for OneCommit {
     fn add(&mut self, _: &Page, write: WriteOp) -> SqlResult<()> {
-        self.txn.write(write)
-    }
-
-    async fn end_page(&mut self, _: &Page) -> SqlResult<()> {
-        self.pages += 1;
-        if self.pages > 1 { self.cluster.require(Feature::Parts).await } else { Ok(()) }
+        self.0.write(write)
     }
 
     async fn finish(&mut self) -> SqlResult<()> {
         jobs::phase("writing");
-        self.txn.commit_writes().await
+        self.0.commit_writes().await
     }
 }
 
 /// Ingests the writes as sorted files, into storage that nobody can read yet (rule I4). A few
-/// writes go to an ordinary sink instead, and so do all while the cluster's format has no
-/// ingestion.
+/// writes go to an ordinary sink instead.
 pub(crate) struct Load<S> {
     ordinary: S,
+    /// `None` after the end.
     loader: Option<Loader>,
     /// The writes while there are few, and the transaction that has read them.
     few: Option<Vec<WriteOp>>,
@@ -88,15 +77,15 @@ pub(crate) struct Load<S> {
 }
 
 impl<S> Load<S> {
-    pub async fn new(kv: &Arc<KvClient>, cluster: &Cluster, ordinary: S) -> SqlResult<Self> {
-        Ok(Self {
+    pub fn new(kv: &Arc<KvClient>, ordinary: S) -> Self {
+        Self {
             ordinary,
-            loader: cluster.has(Feature::Ingestion).await?.then(|| Loader::new(kv)),
+            loader: Some(Loader::new(kv)),
             few: Some(Vec::new()),
             few_max: kv.large.limits().whole_keys,
             reader: None,
             refused_key: None,
-        })
+        }
     }
 
     /// The loader, once the writes are too many for the ordinary sink.
@@ -107,9 +96,10 @@ impl<S> Load<S> {
 
 #[async_trait]
 impl<S: Sink> Sink for Load<S> {
-    fn add(&mut self, page: &Page, mut write: WriteOp) -> SqlResult<()> {
+    fn add(&mut self, _: &Page, mut write: WriteOp) -> SqlResult<()> {
         write.must_be_absent &= !Bug::LoadUntested.is_injected();
-        let Some(loader) = &mut self.loader else { return self.ordinary.add(page, write) };
+        let loader =
+            self.loader.as_mut().ok_or_else(|| SqlError::internal("the load has ended"))?;
         loader.add(&write)?;
         self.few.take_if(|few| few.len() == self.few_max || loader.bytes() > FEW_BYTES_MAX);
         self.few.iter_mut().for_each(|few| few.push(write.clone()));
@@ -118,7 +108,7 @@ impl<S: Sink> Sink for Load<S> {
 
     async fn end_page(&mut self, page: &Page) -> SqlResult<()> {
         self.reader = self.few.is_some().then(|| page.txn.clone());
-        if self.loader.is_none() { self.ordinary.end_page(page).await } else { Ok(()) }
+        Ok(())
     }
 
     async fn finish(&mut self) -> SqlResult<()> {

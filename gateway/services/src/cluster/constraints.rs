@@ -11,7 +11,7 @@ use quorate_planner::catalog::{CatalogSnapshot, Link, TableDef};
 use quorate_planner::ddl::tables::binding::Placing;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
-use quorate_proto::{Feature, Locality, PlacedSpan, Placements, pb};
+use quorate_proto::{Locality, PlacedSpan, Placements, pb};
 
 use super::Cluster;
 use super::placement::locality;
@@ -91,21 +91,6 @@ fn grouped_partitions(before: &CatalogSnapshot, after: &CatalogSnapshot) -> BTre
     placed.flat_map(|table| after.with_partitions(table)).filter_map(warning).collect()
 }
 
-/// A warning if a table with binding constraints was copied for its first primary key, while the
-/// cluster cannot place new storage ahead of its rows (rule I9).
-fn unplaced_copy(before: &CatalogSnapshot, table: &TableDef) -> Option<String> {
-    let has_key = |table: &TableDef| table.indexes.iter().any(|index| table.is_primary_key(index));
-    let old = before.table_by_id(table.id)?;
-    let is_copied = old.storage_id != table.storage_id && has_key(table) && !has_key(old);
-    (is_copied && table.places.is_binding).then(|| {
-        format!(
-            "while they are copied for the primary key, rows can be outside the binding \
-             constraints of table \"{}\"",
-            table.name.local()
-        )
-    })
-}
-
 impl Cluster {
     /// Warnings for the tables whose constraints apply anew since `before`. If the change is
     /// committed, this first waits for the replicas of those with binding constraints.
@@ -129,9 +114,6 @@ impl Cluster {
         warnings.extend(grouped_partitions(before, after));
         if changed.is_empty() {
             return warnings;
-        }
-        if !self.has(Feature::KeptPlacements).await.unwrap_or(false) {
-            warnings.extend(changed.iter().filter_map(|table| unplaced_copy(before, table)));
         }
         let Ok(report) = self.report().await else { return warnings };
         let patience = if is_committed { BINDING_PATIENCE } else { Duration::ZERO };

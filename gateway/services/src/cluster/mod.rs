@@ -17,7 +17,7 @@ use quorate_kvclient::KvClient;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response};
-use quorate_proto::{Connector, Feature, NodeId, OLDEST_FORMAT};
+use quorate_proto::{Connector, NodeId, OLDEST_FORMAT};
 use quorate_txn::keys::SHORT_KEYS;
 
 use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT};
@@ -81,10 +81,9 @@ impl Cluster {
         }
     }
 
-    /// Like [`Self::allocate_ids`], with the mark of short keys if the cluster has their format.
+    /// Like [`Self::allocate_ids`], with the mark of short keys.
     pub async fn allocate_storage_ids(&self, count: u64) -> Result<u64, SqlError> {
-        let is_short = self.has(Feature::ShortKeys).await?;
-        Ok(self.allocate_ids(count).await? | if is_short { SHORT_KEYS } else { 0 })
+        Ok(self.allocate_ids(count).await? | SHORT_KEYS)
     }
 
     /// The meta range's report on the cluster.

@@ -7,7 +7,6 @@ use quorate_kvclient::Txn;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span};
 use quorate_planner::session::node::NodeAccess;
-use quorate_proto::Feature;
 
 use super::Cluster;
 
@@ -43,21 +42,6 @@ impl NodeAccess for Cluster {
             tokio::time::sleep(self.kv.clock().max_offset()).await;
             (self.kv.clock().now().0 & !0xFF).saturating_sub(BIAS) + 2
         })
-    }
-
-    fn has_every_feature(&self) -> bool {
-        Self::has_every_feature(self)
-    }
-
-    fn is_known_to_have(&self, feature: Feature) -> bool {
-        Self::is_known_to_have(self, feature)
-    }
-
-    fn require_feature(
-        self: Arc<Self>,
-        feature: Feature,
-    ) -> BoxFuture<'static, Result<(), SqlError>> {
-        Box::pin(async move { self.require(feature).await })
     }
 }
 

@@ -16,7 +16,6 @@ use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
 use quorate_planner::stored_rows::backfill::{Backfill, Copying, violation};
 use quorate_planner::types::FormatSettings;
-use quorate_proto::Feature;
 
 use super::catalog::CatalogStore;
 use super::online_fill::OnlineFill;
@@ -202,7 +201,6 @@ impl Backfiller {
     ) -> Result<Indexing, SqlError> {
         let backfill = self.planner.backfill(table, catalog)?;
         backfill.check_calls()?;
-        let backfill = backfill.within_format_of(self.cluster.clone());
         Ok(Indexing { backfill, catalog: catalog.clone(), index })
     }
 
@@ -214,16 +212,14 @@ impl Backfiller {
         transformation: Arc<impl OfTable>,
     ) -> Result<(), SqlError> {
         jobs::phase("reading rows");
-        let may_narrow = self.cluster.has(Feature::Narrowing).await?;
         let fill = Fill {
             kv: self.kv.clone(),
             snapshot: if let Reader::In(txn) = reader { Some(txn.clone()) } else { None },
-            narrowing: transformation.narrowing().filter(|_| may_narrow).map(Arc::new),
+            narrowing: transformation.narrowing().map(Arc::new),
             threads: if transformation.keeps_order() { 1 } else { runtime::bulk_threads() },
             transformation,
         };
-        let commit = OneCommit::new(&self.kv, &self.cluster);
-        let mut sink = Load::new(&self.kv, &self.cluster, commit).await?;
+        let mut sink = Load::new(&self.kv, OneCommit::new(&self.kv));
         bulk::run_in_parallel(Scan { left: rows, reader }, &fill, &mut sink).await
     }
 

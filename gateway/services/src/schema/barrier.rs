@@ -33,7 +33,7 @@ use quorate_kvclient::table_locks::{Grantors, LockHost, MissedFence, TableLock};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
-use quorate_proto::{Feature, NodeId, Timestamp, pb};
+use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_txn::config::{ATTEMPT_TIMEOUT, TXN_FLOOR_LAG_MIN};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::{keys, long_leases};
@@ -42,7 +42,7 @@ use super::catalog::CatalogStore;
 use super::fencing::{self, Fences};
 use super::floors::{self, Disturbed};
 use crate::cluster::{Cluster, removed_nodes};
-use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER};
+use crate::config::{BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER};
 
 /// The assumed bound on the drift between monotonic clocks, in percent.
 const DRIFT_PERCENT: u32 = 10;
@@ -223,17 +223,12 @@ impl Barrier {
     }
 
     /// Makes every range of the database refuse commits that started below `floor`, or records the
-    /// spans of those that are not available. Earlier releases would not heed such a record.
+    /// spans of those that are not available.
     async fn fence(&self, floor: Timestamp) -> Result<Vec<MissedFence>, SqlError> {
-        let may_miss = self.cluster.has(Feature::MissedFences).await?;
-        let patience = if may_miss { ATTEMPT_TIMEOUT } else { ADMIN_REQUEST_TIMEOUT };
         let all =
             MissedFence { start: Bytes::from_static(keys::DB_START), end: Bytes::new(), floor };
-        let (missed, reasons): (Vec<_>, Vec<_>) =
-            floors::raise(&self.kv, &all, patience).await?.into_iter().unzip();
-        if let Some(why) = reasons.first().filter(|_| !may_miss) {
-            return Err(floors::unavailable(why));
-        }
+        let missed = floors::raise(&self.kv, &all, ATTEMPT_TIMEOUT).await?;
+        let missed = Vec::from_iter(missed.into_iter().map(|(fence, _)| fence));
         let missed = if Bug::MissedFencesForgotten.is_injected() { Vec::new() } else { missed };
         fencing::note_missed(&self.kv, &missed).await?;
         self.has_missed.fetch_or(!missed.is_empty(), Ordering::Relaxed);
@@ -294,7 +289,7 @@ impl LockHost for Barrier {
     }
 
     async fn prepared(&self) -> Result<Vec<Prepared>, SqlError> {
-        self.cluster.prepared_transactions().await
+        self.kv.list_prepared().await
     }
 
     fn has_unsettled_commit(&self, lock: TableLock) -> bool {

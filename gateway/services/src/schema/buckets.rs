@@ -13,11 +13,10 @@ use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::store::impact::LockSet;
 use quorate_planner::catalog::stream_records::StreamRecord;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId, Work};
+use quorate_planner::ddl::Step;
 use quorate_planner::ddl::tables::buckets::{BucketChange, BucketCopy};
-use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::{KvTxn as _, LockStrength, RowLock, Span, TableMode};
-use quorate_proto::Feature;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::Bucket;
 
@@ -78,17 +77,6 @@ pub(super) async fn add_to_publication(
 }
 
 impl SchemaChanger {
-    /// The change of buckets that a statement outside a block makes beside writers, if it does.
-    pub async fn bucket_change(
-        &self,
-        op: &DdlOp,
-        catalog: &CatalogSnapshot,
-    ) -> SqlResult<Option<BucketChange>> {
-        let Some(change) = BucketChange::of(op, catalog) else { return Ok(None) };
-        // The ranges of earlier formats cannot be polled for their changes.
-        Ok(self.cluster.has(Feature::Replication).await?.then_some(change))
-    }
-
     /// Keeps other schema changes from the tables of a group, until the session's locks end.
     pub(super) async fn lock_group(change: &BucketChange, locker: &Locker) -> SqlResult<()> {
         let lock = |id| (id, TableMode::ShareUpdateExclusive);

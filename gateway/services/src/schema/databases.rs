@@ -16,7 +16,6 @@ use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::roles::defaults::id_of;
 use quorate_planner::catalog::store::change::after;
 use quorate_planner::catalog::store::codec;
-use quorate_planner::catalog::store::entry_writes::as_entries;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, IndexId, KeptPlacement, ObjectId, SequenceState, TableDef,
     sharding,
@@ -26,7 +25,6 @@ use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::stored_rows::backfill::Backfill;
 use quorate_planner::stored_rows::renumbered::Renumbered;
-use quorate_proto::Feature;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
@@ -156,10 +154,7 @@ impl SchemaChanger {
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }
-        let mut writes = kept_in(&Some(Arc::from(to)), definitions)?;
-        let has_format =
-            others.listed.is_empty() || self.cluster.has(Feature::ListedDefinitions).await?;
-        as_entries(&with_database, has_format, &mut writes)?;
+        let writes = kept_in(&Some(Arc::from(to)), definitions)?;
         self.copy_rows(txn, (&before, &tables), &copy, &oids).await?;
         Ok(Copied::Done(writes))
     }
@@ -186,7 +181,7 @@ impl SchemaChanger {
                 }
             };
             let left = Unread::new(indexes.iter().flat_map(|id| old.index_spans(*id)).collect());
-            let mut sink = Load::new(&self.kv, &self.cluster, IntoReader).await?;
+            let mut sink = Load::new(&self.kv, IntoReader);
             bulk::run(&mut Scan { left, reader: Reader::In(txn) }, &*transformation, &mut sink)
                 .await?;
         }

@@ -35,7 +35,7 @@ impl Disturbed<'_> {
     pub(crate) const CATALOG: Self = Self::Tables(&[]);
 }
 
-pub(super) fn unavailable(why: &str) -> SqlError {
+fn unavailable(why: &str) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
         .with_detail(format!("Older transactions could not be fenced off: {why}."))
         .with_hint(

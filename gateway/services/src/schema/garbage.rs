@@ -5,9 +5,9 @@
 //! the ranges to clear recorded spans, and deletes a record when all of them have done so. Storage
 //! with a placement is always recorded, and loses its placement with its last record (rule I9).
 //!
-//! A gateway may die before it records a span, and earlier releases recorded none. So the task
-//! also searches the keys between the catalog's tables. It does not while the catalog may lack
-//! definitions, and it skips the storage that a recovery has found without one.
+//! A gateway may die before it records a span. So the task also searches the keys between the
+//! catalog's tables. It does not while the catalog may lack definitions, and it skips
+//! the storage that a recovery has found without one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -30,7 +30,7 @@ use quorate_planner::kv::{
     KvTxn as _, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp,
 };
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_proto::{Feature, NodeId, Timestamp};
+use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{self, Bucket, GROUP_TAG, SystemClass, TABLE_TAG, prefix_end};
@@ -241,9 +241,7 @@ impl SchemaChanger {
     async fn discard(&self, span: Span) -> Result<(), SqlError> {
         // An index that the catalog keeps after its build has failed may be built again under the
         // same id, so its span must not be cleared later.
-        if self.holds_much(&span).await?
-            && !Used::of(&*self.catalog.refresh().await?).meets(&span)
-            && self.cluster.has(Feature::ClearedSpans).await?
+        if self.holds_much(&span).await? && !Used::of(&*self.catalog.refresh().await?).meets(&span)
         {
             let now = self.kv.clock().now();
             write_all(&self.kv, vec![record(SystemClass::Garbage, &span, now)]).await
@@ -289,7 +287,7 @@ impl SchemaChanger {
         searches: bool,
     ) -> Result<bool, SqlError> {
         self.clear_due(restores).await?;
-        if !searches || !self.cluster.has(Feature::ClearedSpans).await? {
+        if !searches {
             return Ok(false);
         }
         self.free_leaks(restores).await
@@ -466,16 +464,10 @@ impl SchemaChanger {
     /// both. It fails while a block holds its lock on the former.
     async fn end_commits_ahead(&self) -> Result<(), SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
-        let has_ingestion = self.cluster.has(Feature::Ingestion).await?;
-        if has_ingestion {
-            let lock =
-                RowLock { wait: LockWait::NoWait, ..RowLock::of_write(LockStrength::Update) };
-            txn.lock_key(ahead_key(), lock).await?;
-        }
+        let lock = RowLock { wait: LockWait::NoWait, ..RowLock::of_write(LockStrength::Update) };
+        txn.lock_key(ahead_key(), lock).await?;
         let txn = take_turn(&txn, 0).await?;
-        if has_ingestion {
-            txn.write(WriteOp::put(ahead_key(), Bytes::new()))?;
-        }
+        txn.write(WriteOp::put(ahead_key(), Bytes::new()))?;
         let version = txn.get(vec![version_key()]).await?.pop().flatten();
         txn.write(WriteOp { key: version_key(), value: version, must_be_absent: false })?;
         txn.commit_writes().await

@@ -6,7 +6,7 @@ use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, KeptPlacement};
 use quorate_planner::ddl::Step;
 use quorate_planner::ddl::apply::FIRST_UNUSED_ID;
 use quorate_planner::error::SqlError;
-use quorate_proto::{Feature, PlacedSpan};
+use quorate_proto::PlacedSpan;
 use quorate_txn::keys::next_key;
 
 use super::changer::SchemaChanger;
@@ -35,7 +35,7 @@ impl SchemaChanger {
         publisher: Option<&Txn>,
         placements: Vec<KeptPlacement>,
     ) -> Result<(), SqlError> {
-        if placements.is_empty() || !self.cluster.has(Feature::KeptPlacements).await? {
+        if placements.is_empty() {
             return Ok(());
         }
         if let Some(txn) = publisher {

@@ -15,7 +15,6 @@ use quorate_planner::ddl::databases::DatabaseOp;
 use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
-use quorate_proto::Feature;
 
 use super::block_commit::{rows_of, take_turn};
 use super::buckets::add_to_publication;
@@ -129,9 +128,6 @@ impl SchemaChanger {
                 locks.check_lease().await?;
             }
             let intent = intent(held, &txn, &newest, &change)?;
-            if self.kv.large.is_large(&intent) {
-                self.cluster.require(Feature::Parts).await?;
-            }
             match self.catalog.commit(&newest, intent).await {
                 Ok(_) => {
                     let is_temporary = operation.is_temporary(&change, &catalog);

@@ -6,20 +6,18 @@
 //! *stepped*: the commit records what each interval has done to its rows, with the catalog of that
 //! interval.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_kvclient::buffer::KeyHistory;
 use quorate_kvclient::table_locks::TableLocks;
-use quorate_planner::catalog::listed::publications::Identity;
 use quorate_planner::catalog::roles::defaults::id_of;
 use quorate_planner::catalog::stream_records::{Order, RowRecord, Step, StreamRecord, records_of};
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, ObjectId, TableDef};
-use quorate_planner::error::{SqlError, SqlResult};
+use quorate_planner::error::SqlResult;
 use quorate_planner::kv::{KvTxn as _, TableMode, WriteOp};
 use quorate_planner::rows::write::row_ids::row_id;
-use quorate_proto::Feature;
 use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
 
 use super::block_commit::{conflict, record_rewrites};
@@ -35,8 +33,6 @@ const KEYS_AT_ONCE: usize = 1_024;
 pub struct Steps {
     /// The committed catalog by which that was decided.
     base: Arc<CatalogSnapshot>,
-    /// Whether the published tables need no other records. Otherwise the format is too old.
-    is_complete: bool,
     /// The stepped tables.
     tables: BTreeSet<ObjectId>,
 }
@@ -129,11 +125,11 @@ impl<'a> Block<'a> {
         Ok(all)
     }
 
-    /// The stepped tables, each with whether its net effect could damage a subscriber's rows.
-    fn stepped(&self, written: &Written) -> BTreeMap<ObjectId, bool> {
+    /// The stepped tables.
+    fn stepped(&self, written: &Written) -> BTreeSet<ObjectId> {
         let copies = written.intervals.iter().filter(|(at, of)| self.table(*at, *of).is_none());
         let copies = BTreeSet::from_iter(copies.map(|(_, storage)| *storage));
-        let mut stepped = BTreeMap::new();
+        let mut stepped = BTreeSet::new();
         for &(interval, storage) in &written.intervals {
             let Some(table) = self.table(interval, storage) else { continue };
             let catalogs = [&*self.catalogs[0], &*self.catalogs[interval], self.last()];
@@ -151,10 +147,7 @@ impl<'a> Block<'a> {
                 || last.is_none_or(|last| last.storage_id != storage)
                 || !self.catalogs[interval].sends_alike(self.last(), table.id)
             {
-                let ids = |of: &TableDef| Vec::from_iter(of.visible_columns().map(|of| of.id));
-                let is_unfindable = matches!(table.identity(), Some(Identity::Full))
-                    && last.is_some_and(|last| ids(last) != ids(table));
-                *stepped.entry(table.id).or_default() |= is_rewritten || is_unfindable;
+                stepped.insert(table.id);
             }
         }
         stepped
@@ -267,9 +260,6 @@ impl Recorder<'_> {
 impl SchemaChanger {
     /// Adds the records of a block's stepped tables to its writes. That precedes its turn to change
     /// the catalog, because it may take long.
-    ///
-    /// # Errors
-    /// `0A000` if the cluster's format lacks the records, and a subscriber would be damaged.
     pub async fn record_steps(
         &self,
         txn: &Txn,
@@ -278,19 +268,13 @@ impl SchemaChanger {
     ) -> SqlResult<Steps> {
         let home = pending.view.catalog.home();
         let base = self.catalog.current();
-        let mut steps = Steps { base: base.of(home), is_complete: false, tables: BTreeSet::new() };
+        let mut steps = Steps { base: base.of(home), tables: BTreeSet::new() };
         if steps.base.publications().chain(pending.view.catalog.publications()).next().is_none() {
             return Ok(steps);
         }
         let block = Block::new(txn, pending, with_rows(&base, &holds.unheld)?)?;
         let written = block.written().await?;
-        let stepped = block.stepped(&written);
-        if !self.cluster.has(Feature::OrderedChanges).await? {
-            let harmed = stepped.iter().find(|(_, harms)| **harms);
-            let harmed = harmed.and_then(|(id, _)| block.last().table_by_id(*id));
-            return harmed.map_or(Ok(steps), |table| Err(too_early(table)));
-        }
-        (steps.tables, steps.is_complete) = (stepped.into_keys().collect(), true);
+        steps.tables = block.stepped(&written);
         let now = self.kv.clock().now();
         let recorder = Recorder {
             block: &block,
@@ -307,15 +291,6 @@ impl SchemaChanger {
         }
         Ok(steps)
     }
-}
-
-fn too_early(table: &TableDef) -> SqlError {
-    let name = table.name.local();
-    SqlError::unsupported(format_args!(
-        "writing and altering the published table \"{name}\" in one transaction before format {}",
-        Feature::OrderedChanges.format()
-    ))
-    .with_hint("Upgrade all nodes first, or use two transactions.")
 }
 
 impl Steps {
@@ -343,7 +318,6 @@ impl Steps {
             let record = StreamRecord::Rewritten(table.id);
             txn.write(record.put(id_of(last.database()), &table.storage_id.0.to_be_bytes()))?;
         }
-        let is_described = |table| self.is_complete && is_published(&last, table);
-        record_rewrites(txn, (pending, newest), locks, is_described)
+        record_rewrites(txn, (pending, newest), locks, |table| is_published(&last, table))
     }
 }

@@ -1,9 +1,9 @@
 //! Sequence values. A sequence's position is a stored row that rollbacks do not undo.
 //!
 //! With `CACHE 1`, the leader of that row's range hands out all values, so they ascend across
-//! gateways (rule Q1). With a larger cache, or below format 24, each gateway reserves blocks. The
-//! rest of a block is lost when the node stops. When a sequence is set, every gateway discards its
-//! block; one that is fenced off does so on its return. A restart also begins a new generation.
+//! gateways (rule Q1). With a larger cache, each gateway reserves blocks. The rest of a block is
+//! lost when the node stops. When a sequence is set, every gateway discards its block;
+//! one that is fenced off does so on its return. A restart also begins a new generation.
 //!
 //! A value is returned at most once, unless the sequence is set back. A transaction that restarts a
 //! sequence keeps the position to itself; others see the restart, and the values taken
@@ -38,9 +38,8 @@ use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::rows::Reply;
 use quorate_planner::session::sequences::{SequenceAccess, SequenceName};
-use quorate_proto::Feature;
 use quorate_proto::pb::{self, node_request};
-use quorate_txn::config::{SEQUENCE_BLOCK, SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_BLOCK_MAX};
+use quorate_txn::config::SEQUENCE_BLOCK;
 use quorate_txn::injected_bugs::Bug;
 
 use self::ahead::Ahead;
@@ -61,8 +60,11 @@ struct Block {
     next: i64,
     left: i64,
     increment: i64,
-    size: i64,
-    taken_at: Duration,
+}
+
+/// Whether the values of a sequence come from one counter.
+fn has_counter(def: &SequenceDef) -> bool {
+    def.cache <= 1 && !Bug::SequenceBlocksKept.is_injected()
 }
 
 /// The blocks of sequence values that this gateway has reserved.
@@ -95,20 +97,6 @@ impl Sequences {
         })
     }
 
-    /// Whether the values of a sequence are known to come from one counter.
-    fn has_counter(&self, def: &SequenceDef) -> bool {
-        def.cache <= 1
-            && self.cluster.is_known_to_have(Feature::SequenceCounters)
-            && !Bug::SequenceBlocksKept.is_injected()
-    }
-
-    /// Like [`Self::has_counter`], after asking for the cluster's format.
-    async fn finds_counter(&self, def: &SequenceDef) -> Result<bool, SqlError> {
-        Ok(def.cache <= 1
-            && self.cluster.has(Feature::SequenceCounters).await?
-            && self.has_counter(def))
-    }
-
     /// Changes when the sequence is restarted, and when this gateway returns from a fence.
     fn generation(&self, id: ObjectId) -> (u64, u64) {
         let restarts = (self.committed)().sequence_by_id(id).map_or(0, |def| def.generation);
@@ -127,25 +115,6 @@ impl Sequences {
         Some(value)
     }
 
-    /// The value that this gateway returned last.
-    fn last(&self, id: ObjectId) -> Option<i64> {
-        let blocks = self.blocks.lock();
-        blocks.get(&id).map(|block| block.next.wrapping_sub(block.increment))
-    }
-
-    /// The size of the next block.
-    fn wanted(&self, def: &SequenceDef, now: Duration) -> i64 {
-        if def.cache > 1 {
-            return def.cache;
-        }
-        match self.blocks.lock().get(&def.id) {
-            Some(block) if now.saturating_sub(block.taken_at) < SEQUENCE_BLOCK_LIFETIME_MIN => {
-                (block.size * 2).min(SEQUENCE_BLOCK_MAX)
-            }
-            _ => SEQUENCE_BLOCK,
-        }
-    }
-
     /// Discards the blocks of these sequences.
     pub fn forget(&self, ids: &[u64]) {
         let mut blocks = self.blocks.lock();
@@ -158,14 +127,13 @@ impl Sequences {
         if let Some(value) = self.next(def.id) {
             return Ok(value);
         }
-        let now = self.kv.clock().monotonic();
-        let size = self.wanted(def, now);
+        let size = if Bug::SequenceBlocksKept.is_injected() { SEQUENCE_BLOCK } else { def.cache };
         let generation = self.generation(def.id);
         let discards = self.discards.load(Ordering::Relaxed);
         let run = self.move_sequence(def, |state| def.take(state, size)).await?;
         let increment = def.increment;
         let next = run.first.wrapping_add(increment);
-        let block = Block { generation, next, left: run.count - 1, increment, size, taken_at: now };
+        let block = Block { generation, next, left: run.count - 1, increment };
         let mut blocks = self.blocks.lock();
         if self.discards.load(Ordering::Relaxed) == discards {
             blocks.insert(def.id, block);
@@ -192,11 +160,10 @@ impl Sequences {
 
     async fn set_value(&self, def: &SequenceDef, state: SequenceState) -> Result<(), SqlError> {
         self.move_sequence(def, |_| Ok(((), state))).await?;
-        // A counter has no blocks, except those of a gateway that does not know the format yet.
-        let patience =
-            if def.cache > 1 { SEQUENCE_SET_TIMEOUT } else { SEQUENCE_INVALIDATE_TIMEOUT };
-        let gap = self.discard_everywhere(&[def.id], patience).await.gap();
-        gap.filter(|_| def.cache > 1).map_or(Ok(()), |gap| {
+        if has_counter(def) {
+            return Ok(());
+        }
+        self.discard_everywhere(&[def.id], SEQUENCE_SET_TIMEOUT).await.gap().map_or(Ok(()), |gap| {
             Err(gap
                 .with_detail("The sequence is set, but values that were cached may still be used.")
                 .with_hint("Call setval again."))
@@ -525,8 +492,8 @@ impl SequenceAccess for Access {
         self.check_may_change(def, "nextval")?;
         let sequences = &self.sequences;
         let is_shared = self.keeper(def).is_none();
-        let has_counter = is_shared && sequences.has_counter(def);
-        let ready = match has_counter {
+        let is_counted = is_shared && has_counter(def);
+        let ready = match is_counted {
             true => self.session.ahead.try_next(&sequences.kv, def),
             false => is_shared.then(|| sequences.next(def.id)).flatten(),
         };
@@ -534,10 +501,10 @@ impl SequenceAccess for Access {
             return Ok(Reply::Ready(self.given(def.id, value)));
         }
         let def = def.clone();
-        Ok(later(is_shared && !has_counter, async move {
+        Ok(later(is_shared && !is_counted, async move {
             let value = match self.keeper(&def) {
                 Some((txn, counter)) => counter.next(txn, &def).await?,
-                None if self.sequences.finds_counter(&def).await? => {
+                None if has_counter(&def) => {
                     self.session.ahead.next(&self.sequences.kv, &def).await?
                 }
                 None => self.sequences.next_value(&def).await?,
@@ -573,15 +540,12 @@ impl SequenceAccess for Access {
                 let state = counter.position(txn, &def).await?;
                 return Ok((state.last, state.called));
             }
-            if self.sequences.finds_counter(&def).await? {
+            if has_counter(&def) {
                 self.session.ahead.clear();
                 let state = self.sequences.kv.counter_position(&def).await?;
                 return Ok((state.last, state.called));
             }
             // With a cache, other nodes may be further on. PostgreSQL shows the reserved end too.
-            if let Some(last) = self.sequences.last(def.id).filter(|_| def.cache <= 1) {
-                return Ok((last, true));
-            }
             let txn = Txn::begin(self.sequences.kv.clone(), true);
             let state = sequence_state(&txn, &def).await?;
             Ok((state.last, state.called))

@@ -1,7 +1,7 @@
 //! `FREE DROPPED STORAGE`: the cure for a full disk (rule S10).
 
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 
 use super::Admin;
 use crate::executor::outcome::{Outcome, tag};
@@ -15,7 +15,6 @@ impl Admin<'_> {
     pub(super) async fn free_dropped(&mut self, force: bool) -> Result<Outcome, SqlError> {
         self.may_change_the_cluster("FREE DROPPED STORAGE")?;
         let gateway = self.gateway;
-        gateway.cluster.require(Feature::EarlyClears).await?;
         let dropped = gateway.schema.dropped_storage(&*gateway.markers).await?;
         let mut warnings = Vec::from_iter((!dropped.is_complete).then(|| INCOMPLETE.to_owned()));
         let last_drop = dropped.large.iter().map(|(_, since)| *since).max().unwrap_or_default();

@@ -15,7 +15,7 @@ use quorate_planner::parse::subscriptions::{
     Alteration, Connection, ListChange, Options, SubscriptionCommand,
 };
 use quorate_planner::session::subscriptions::{SubscriptionAccess, SubscriptionRow};
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 use quorate_replication::incoming::may_pass;
 use quorate_replication::incoming::publisher::{Publisher, failure};
 use quorate_replication::incoming::table::local;
@@ -220,7 +220,6 @@ impl Admin<'_> {
         publications: &[String],
         options: &Options,
     ) -> SqlResult<()> {
-        self.gateway.cluster.require(Feature::Subscriptions).await?;
         let subscriptions = &self.gateway.subscriptions;
         let database = self.database_id();
         if subscriptions.find(database, name).await?.is_some() {

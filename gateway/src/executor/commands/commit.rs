@@ -7,7 +7,6 @@ use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::syntax::locking::IsolationLevel;
-use quorate_proto::Feature;
 use quorate_services::schema::block_commit::keep_reads_of_destroyed;
 
 use crate::commit::HeldLocks;
@@ -287,9 +286,7 @@ impl Executor {
         &mut self,
         open: Box<Open>,
     ) -> Result<Option<Box<Open>>, SqlError> {
-        let ingests = open.schema.has_changes()
-            && open.txn.can_ingest_ahead()
-            && Box::pin(self.gateway.cluster.has(Feature::Ingestion)).await?;
+        let ingests = open.schema.has_changes() && open.txn.can_ingest_ahead();
         let committed = self.commit_and_publish(open, ingests).await;
         if ingests && committed.is_err() {
             self.gateway.schema.suspect_leak();
@@ -336,9 +333,7 @@ impl Executor {
             let writer = (&*open.txn, self.advisory.session());
             let written = self.gateway.schema.write_changes(writer, &open.schema, &open.holds);
             let newest = &base.insert(Box::pin(written).await?).catalog;
-            if Box::pin(self.gateway.cluster.has(Feature::Replication)).await? {
-                steps.finish(&open.txn, (&open.schema, newest), &self.txn.locks)?;
-            }
+            steps.finish(&open.txn, (&open.schema, newest), &self.txn.locks)?;
         }
         // A commit with writes validates the locks itself.
         if !open.txn.has_writes() && self.advisory.is_in_doubt() {

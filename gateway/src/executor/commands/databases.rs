@@ -11,7 +11,6 @@ use quorate_planner::ddl::{DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::watchdog::Interrupt as _;
-use quorate_proto::Feature;
 use quorate_proto::pb;
 
 use crate::executor::Executor;
@@ -29,10 +28,7 @@ impl Executor {
         self.restrictions().outside_a_block(bound.op.tag())?;
         self.refuse_own(op)?;
         match op {
-            DatabaseOp::Create { sessions_max: None, .. } => Ok(()),
-            DatabaseOp::Create { .. } => {
-                self.gateway.cluster.require(Feature::DatabaseLimits).await
-            }
+            DatabaseOp::Create { .. } => Ok(()),
             DatabaseOp::Rename { name, to } => {
                 bound.check(&self.txn.catalog())?;
                 self.refuse_scheduled(name).await?;
@@ -53,7 +49,7 @@ impl Executor {
         };
         let limit = RoleOp::LimitDatabase { database: name.clone(), sessions_max: *sessions_max };
         let limit = DdlOp::Role(limit);
-        let bound = self.privileges().issued(&self.settings, &limit, Origin::Written, false)?;
+        let bound = self.privileges().issued(&self.settings, &limit, Origin::Written)?;
         self.change_schema(bound).await.map(drop)
     }
 
@@ -76,7 +72,7 @@ impl Executor {
         let Ok(On::Database(id)) = self.txn.catalog().database_named(database) else {
             return Ok(());
         };
-        let all = self.gateway.cluster.prepared_transactions().await?;
+        let all = self.gateway.kv().list_prepared().await?;
         let Some(prepared) = all.iter().find(|prepared| prepared.database == id) else {
             return Ok(());
         };

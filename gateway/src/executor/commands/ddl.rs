@@ -6,11 +6,11 @@ use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::expressions::quoted;
 use quorate_planner::catalog::names::{Names, is_temporary};
 use quorate_planner::catalog::triggers::Timing;
-use quorate_planner::ddl::grants::AccessOp;
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::rights::check_creates;
 use quorate_planner::ddl::schemas::SchemaOp;
 use quorate_planner::ddl::tables::TableOp;
+use quorate_planner::ddl::tables::buckets::BucketChange;
 use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
@@ -65,7 +65,7 @@ impl Executor {
                 return Err(SqlError::internal("a schema change that is not prepared"));
             };
             self.refuse_foreign_temporary(op)?;
-            if self.situation.may_be_followed && !self.commits_by_itself(op).await? {
+            if self.situation.may_be_followed && !self.commits_by_itself(op) {
                 // A failure later in the pipeline must undo the change.
                 self.situation.in_list = true;
                 if self.txn.is_idle() {
@@ -96,12 +96,10 @@ impl Executor {
 
     /// Whether a schema change is a transaction of its own even at the start of a pipeline: it
     /// cannot run in a block, or only so lets writers go on.
-    async fn commits_by_itself(&self, op: &DdlOp) -> Result<bool, SqlError> {
-        if matches!(op, DdlOp::Database(_)) || is_online(op) {
-            return Ok(true);
-        }
-        let catalog = self.txn.catalog();
-        Ok(self.gateway.schema.bucket_change(op, &catalog).await?.is_some())
+    fn commits_by_itself(&self, op: &DdlOp) -> bool {
+        matches!(op, DdlOp::Database(_))
+            || is_online(op)
+            || BucketChange::of(op, &self.txn.catalog()).is_some()
     }
 
     /// Runs a schema change that has its locks, and releases them unless a transaction is open.
@@ -114,18 +112,10 @@ impl Executor {
     }
 
     async fn run_parts(&mut self, op: &DdlOp, origin: Origin) -> Result<Outcome, SqlError> {
-        let for_older_nodes = self.index_for_older_nodes(op).await?;
-        let op = for_older_nodes.as_deref().unwrap_or(op);
         let placed = Box::pin(self.with_default_binding(op)).await?;
         let op = placed.as_ref().unwrap_or(op);
-        let is_new_format = match op {
-            DdlOp::Access(AccessOp::Grant { on, .. }) if let Some(feature) = on.feature() => {
-                self.gateway.cluster.has(feature).await?
-            }
-            _ => false,
-        };
         let notice = password::notice(op);
-        let bound = self.privileges().issued(&self.settings, op, origin, is_new_format)?;
+        let bound = self.privileges().issued(&self.settings, op, origin)?;
         self.txn.check_database()?;
         let op = &bound.op;
         notice.iter().for_each(|notice| self.notices.note(notice));
@@ -157,8 +147,7 @@ impl Executor {
                     let origin = bound.origin_of(part);
                     let placed = Box::pin(self.with_default_binding(part)).await?;
                     let part = placed.as_ref().unwrap_or(part);
-                    let part =
-                        self.privileges().issued(&self.settings, part, origin, is_new_format)?;
+                    let part = self.privileges().issued(&self.settings, part, origin)?;
                     let (triggers, needs) = self.gateway.planner().truncate_triggers(
                         &part.op,
                         &self.txn.catalog(),
@@ -351,7 +340,7 @@ impl Executor {
     /// A slot for a change of buckets, so that the ranges find their changes without a scan.
     async fn slot_for(&self, bound: &BoundDdl) -> Result<Option<Claim>, SqlError> {
         let catalog = self.txn.catalog();
-        let Some(change) = self.gateway.schema.bucket_change(&bound.op, &catalog).await? else {
+        let Some(change) = BucketChange::of(&bound.op, &catalog) else {
             return Ok(None);
         };
         bound.check(&catalog)?;

@@ -1,40 +1,18 @@
-//! The statements on indexes that a session derives: for `REINDEX`, for a new partition, and for a
-//! cluster with older nodes.
+//! The statements on indexes that a session derives: for `REINDEX`, and for a new partition.
 
 use quorate_planner::catalog::ObjectId;
-use quorate_planner::catalog::indexes::Method;
 use quorate_planner::catalog::roles::On;
-use quorate_planner::ddl::indexes::{IndexOp, NewIndex, reindex};
+use quorate_planner::ddl::indexes::reindex;
 use quorate_planner::ddl::partitions::attach::missing_indexes;
 use quorate_planner::ddl::rights::check_owner;
-use quorate_planner::ddl::{BoundDdl, DdlOp, Origin};
+use quorate_planner::ddl::{BoundDdl, Origin};
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Reindex;
-use quorate_proto::Feature;
 
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
 
 impl Executor {
-    /// What a `CREATE INDEX` becomes if the cluster's format lacks its kind of index.
-    pub(super) async fn index_for_older_nodes(
-        &self,
-        op: &DdlOp,
-    ) -> Result<Option<Box<DdlOp>>, SqlError> {
-        let DdlOp::Index(IndexOp::Create(new)) = op else { return Ok(None) };
-        let cluster = &self.gateway.cluster;
-        let older = if new.inverted.is_some_and(Method::is_for_vectors)
-            && !cluster.has(Feature::VectorIndexes).await?
-        {
-            NewIndex { inverted: None, ..new.clone() }
-        } else if new.inverted.is_some() && !cluster.has(Feature::SearchTrees).await? {
-            NewIndex { is_for_older_nodes: true, ..new.clone() }
-        } else {
-            return Ok(None);
-        };
-        Ok(Some(Box::new(DdlOp::Index(IndexOp::Create(older)))))
-    }
-
     /// Gives tables that have become partitions the indexes of their parents that are not unique.
     /// This follows the commit, so that a table of any size can be attached and stays writable.
     pub(super) async fn index_partitions(&mut self, attached: &[ObjectId]) -> Result<(), SqlError> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::store::impact::{LockSet, is_object, is_of_session};
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, Link, ObjectId, TableDef};
 use quorate_planner::ddl::locks::Trial;
+use quorate_planner::ddl::tables::buckets::BucketChange;
 use quorate_planner::ddl::views::{RelationKind, ViewOp};
 use quorate_planner::ddl::{DdlOp, Origin};
 use quorate_planner::error::{SqlError, SqlState};
@@ -53,15 +54,14 @@ impl Executor {
             return Ok(false);
         }
         let catalog = self.txn.catalog();
-        let bound = self.privileges().issued(&self.settings, op, origin, false)?;
+        let bound = self.privileges().issued(&self.settings, op, origin)?;
         let op = &bound.op;
         let mut trial = self.client.watched(|| Ok(Trial::of(&bound, &catalog, &System)))?;
         trial.add_dependencies(&catalog, objects.iter().copied());
         let is_alone = self.txn.is_idle()
             && !self.situation.in_list
             && op.parts(&catalog).is_ok_and(|parts| !needs_transaction(op, &parts));
-        let schema = &self.gateway.schema;
-        if is_alone && (is_online(op) || schema.bucket_change(op, &catalog).await?.is_some()) {
+        if is_alone && (is_online(op) || BucketChange::of(op, &catalog).is_some()) {
             trial.locks.limit(TableMode::ShareUpdateExclusive);
         }
         let Locker { locks, info, .. } = self.locker(text);
@@ -151,7 +151,7 @@ impl Executor {
             if lock.mode >= TableMode::Share {
                 self.check_unwritten_at_commit(&catalog, &wanted)?;
             } else if let Some(table) = catalog.table(name).filter(|_| !lock.mode.is_weak()) {
-                // No write shows that this mode was lost, and earlier releases know only this lock.
+                // No write shows that this mode was lost, so the commit validates this lock.
                 self.advisory.lock_table(table.id, info.clone(), lock.nowait).await?;
             }
         }
@@ -196,8 +196,8 @@ impl Executor {
         Ok(locks)
     }
 
-    /// Gateways of earlier releases drop a lock without revoking its lease. So the transaction
-    /// commits only if no other one has written the tables since now.
+    /// Lets the transaction commit only if no other one has written the tables since now, even if
+    /// a gateway has lost the lock.
     fn check_unwritten_at_commit(
         &self,
         catalog: &CatalogSnapshot,

@@ -9,7 +9,6 @@ use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::store::impact::{is_object, is_of_session};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::syntax::locking::IsolationLevel;
-use quorate_proto::Feature;
 
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
@@ -117,7 +116,6 @@ impl Executor {
         check_name(name)?;
         let gateway = self.gateway.clone();
         let Open { txn, pin, .. } = open;
-        gateway.cluster.require(Feature::PreparedTransactions).await?;
         self.check_prepared_limit().await?;
         txn.write_undated_tokens(open.token.as_ref())?;
         open.forget_reads();
@@ -150,9 +148,6 @@ impl Executor {
         self.restrictions().outside_a_block(statement)?;
         self.gateway.check_clock()?;
         let kv = self.gateway.kv().clone();
-        if !self.gateway.cluster.has(Feature::PreparedTransactions).await? {
-            return Err(quorate_kvclient::prepared::missing(name));
-        }
         let prepared = kv.prepared_named(name).await?;
         let is_superuser = self.privileges().is_superuser();
         if prepared.owner != self.privileges().role && !is_superuser {

@@ -31,7 +31,7 @@ impl Executor {
     ) -> Option<Destination> {
         let is_of_client = self.nesting.depth == 0 && self.guest.is_none();
         let is_in_block = matches!(self.txn.state, State::Block(_));
-        if !(is_in_block && is_of_client && self.has_receipts()) || self.situation.is_tentative {
+        if !(is_in_block && is_of_client) || self.situation.is_tentative {
             return None;
         }
         // Such a query computes only the rows that its client fetches.

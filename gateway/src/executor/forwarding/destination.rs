@@ -10,7 +10,6 @@ use quorate_planner::plan::home::{Call, Course, Values};
 use quorate_planner::plan::reach::{Known, Reach};
 use quorate_planner::session::context::Restriction;
 use quorate_planner::syntax::fingerprint::Literal;
-use quorate_proto::Feature;
 use quorate_txn::keys::TABLE_TAG;
 
 use crate::executor::{Executor, Params, PreparedStatement};
@@ -42,12 +41,6 @@ pub(super) struct Measured {
 }
 
 impl Executor {
-    /// Whether the commit of a forwarded statement stores a receipt (rule G4). Until then, only
-    /// statements with a shard key are forwarded.
-    pub(super) fn has_receipts(&self) -> bool {
-        self.gateway.cluster.is_known_to_have(Feature::Receipts)
-    }
-
     /// The other node on which a statement should run, if it `is_alone` in its transaction.
     pub fn destination(
         &mut self,
@@ -112,12 +105,11 @@ impl Executor {
         let known = plan.reach(|| self.txn.catalog());
         let key = match known {
             Known::Stays => return None,
-            _ if !self.has_receipts() => None,
             Known::Tables(reach) => self.key_at_leader(plan, reach, values),
             Known::Nothing => self.key_of_only_range(),
             Known::Long => None,
         };
-        let is_unknown = matches!(known, Known::Nothing) && self.has_receipts();
+        let is_unknown = matches!(known, Known::Nothing);
         if key.is_some() || !(is_unknown || self.gateway.catalog().has_groups()) {
             return key.map(Course::Go);
         }

@@ -140,8 +140,7 @@ impl Executor {
         attempts: &mut Attempts,
     ) -> Result<(), SqlError> {
         let txn = &self.txn.running()?.txn;
-        // From format 24 on, a request without a ticket must not write.
-        if txn.has_writes() && (request.ticket.is_some() || request.range_version != 0) {
+        if txn.has_writes() {
             let ticket = request.ticket.as_ref().and_then(Ticket::from_pb).ok_or_else(unsuited)?;
             let receipt = ticket.receipt(attempts.commits, response.encode_to_vec().into());
             txn.commit_with(receipt.ok_or_else(unsuited)?);

@@ -31,7 +31,7 @@ pub use self::destination::Destination;
 use self::destination::{Measured, Observed};
 pub(crate) use self::guest::Attempts;
 use super::{Executor, Outcome, Params, PreparedStatement, RowSource, SessionSettings};
-use crate::config::{FORWARDED_RUN_MAX, FORWARDING_TIMEOUT};
+use crate::config::FORWARDED_RUN_MAX;
 
 /// The most bytes of a statement with its parameters, and of its result.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
@@ -74,7 +74,8 @@ impl Executor {
         // A row that the client's encoding cannot hold has to fail the statement before its commit.
         let converts =
             || plan.columns.is_some() && self.settings.builtin("client_encoding") != "UTF8";
-        let stays = plan.has_to_stay() || self.may_write(&plan) && converts();
+        let may_write = plan.writes_by().is_some() || plan.can_nest();
+        let stays = plan.has_to_stay() || may_write && converts();
         let Some(route) = route.filter(|_| !stays) else { return Ok(None) };
         self.advisory.check()?;
         self.gateway.check_clock()?;
@@ -84,7 +85,7 @@ impl Executor {
         self.txn.locks.back_to(0);
         let (began, clock) = (self.recorder.now(), self.gateway.kv().clock());
         self.client.activity.set_active(&statement.text, clock.physical().to_micros());
-        let response = self.exchange(&route, request, self.may_write(&plan), interruption).await?;
+        let response = self.exchange(&route, request, may_write, interruption).await?;
         let call = destination.call.as_ref();
         if response.outcome() == Remote::Unsuited {
             destination.plan.was_unsuited(call);
@@ -112,12 +113,6 @@ impl Executor {
         }
     }
 
-    /// Whether the other node may commit writes. From format 24 on, it needs a ticket for that.
-    fn may_write(&self, plan: &Prepared) -> bool {
-        let may_nest = if self.has_receipts() { plan.can_nest() } else { plan.may_call_routines() };
-        plan.writes_by().is_some() || may_nest
-    }
-
     /// Sends a request to the leader of a range, and returns the statement's outcome.
     ///
     /// # Errors
@@ -129,35 +124,27 @@ impl Executor {
         may_write: bool,
         interruption: impl Future<Output = SqlError>,
     ) -> Result<pb::StatementResponse, SqlError> {
-        let (kv, has_receipts) = (self.gateway.kv(), self.has_receipts());
-        let new_ticket = || Ticket::new(&route.range, Timestamp(request.sent_at));
-        let ticket = (may_write && has_receipts).then(new_ticket);
+        let kv = self.gateway.kv();
+        let ticket = may_write.then(|| Ticket::new(&route.range, Timestamp(request.sent_at)));
         request.ticket = ticket.as_ref().map(Ticket::to_pb);
         request.range_id = route.range.range_id;
-        request.range_version =
-            route.range.epoch.filter(|_| has_receipts).map_or(0, |epoch| epoch.version);
-        // A session that can find out the outcome by itself need not wait for the answer.
-        let needs_answer = may_write && !has_receipts;
-        let timeout = if needs_answer { FORWARDING_TIMEOUT } else { ATTEMPT_TIMEOUT };
-        let call = self.send(NodeId(route.leader_node_id), request, timeout);
+        request.range_version = route.range.epoch.map_or(0, |epoch| epoch.version);
+        let call = self.send(NodeId(route.leader_node_id), request);
         let unknown = pb::StatementResponse::unknown;
         let (response, interrupted) = tokio::select! {
             biased;
             response = call => (response, None),
-            error = interruption, if !needs_answer => (unknown(), Some(error)),
+            error = interruption => (unknown(), Some(error)),
         };
-        if response.is_misrouted && has_receipts {
+        if response.is_misrouted {
             kv.sender().forget(&route.range);
         }
-        if response.outcome() != Remote::Unknown || !may_write || Bug::ForwardedTwice.is_injected()
-        {
+        let is_unknown =
+            response.outcome() == Remote::Unknown && !Bug::ForwardedTwice.is_injected();
+        let Some(ticket) = ticket.filter(|_| is_unknown) else {
             return interrupted.map_or(Ok(response), Err);
-        }
-        let fate = match &ticket {
-            Some(ticket) => kv.redeem(ticket).await,
-            None => Fate::Unknown,
         };
-        let response = match fate {
+        let response = match kv.redeem(&ticket).await {
             Fate::Canceled => return interrupted.map_or(Ok(Default::default()), Err),
             Fate::Committed(receipt) => pb::StatementResponse::decode(receipt)
                 .ok()
@@ -222,14 +209,9 @@ impl Executor {
         }
     }
 
-    async fn send(
-        &self,
-        node: NodeId,
-        request: pb::StatementRequest,
-        timeout: std::time::Duration,
-    ) -> pb::StatementResponse {
+    async fn send(&self, node: NodeId, request: pb::StatementRequest) -> pb::StatementResponse {
         let body = Some(node_request::Body::Statement(request));
-        match self.gateway.kv().sender().call(node, Vec::new(), body, timeout).await {
+        match self.gateway.kv().sender().call(node, Vec::new(), body, ATTEMPT_TIMEOUT).await {
             Ok(pb::Reply {
                 node: Some(pb::NodeResponse { body: Some(node_response::Body::Statement(answer)) }),
                 ..

@@ -13,7 +13,7 @@ use super::{SessionSettings, Values};
 /// Stands between the name and the id. No name contains it.
 const SEPARATOR: char = '\0';
 
-/// The names under which another node gets the ids. Earlier releases ignore them.
+/// The names under which another node gets the ids.
 const SENT_IDS: [(&str, &str); 2] = [(ROLE, "id of role"), (SESSION_USER, "id of session user")];
 
 /// The value that chooses a role.
@@ -26,7 +26,7 @@ pub(super) fn name_in(value: &str) -> &str {
     value.split_once(SEPARATOR).map_or(value, |(name, _)| name)
 }
 
-/// The id in a value. A session of an earlier release has none.
+/// The id in a value, if it has one.
 pub(super) fn id_in(value: &str) -> Option<ObjectId> {
     value.split_once(SEPARATOR)?.1.parse().ok().map(ObjectId)
 }

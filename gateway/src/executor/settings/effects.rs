@@ -1,7 +1,6 @@
 //! The settings that have an effect only where some statements store them.
 
 use quorate_planner::catalog::extensions::cron;
-use quorate_planner::catalog::names::folding::FOLDING_SETTING;
 use quorate_planner::catalog::roles::hba::ONLY_DATABASE;
 use quorate_planner::catalog::tables::places::LEADERS_SETTING;
 use quorate_planner::ddl::DdlOp;
@@ -48,9 +47,7 @@ pub(crate) fn check_level(name: &str, level: Level) -> Result<(), SqlError> {
         | cron::LAUNCH_SETTING
         | CRON_ZONE
         | EXPIRE_ROWS => (&[Level::System], "ALTER SYSTEM"),
-        LEADERS_SETTING | FOLDING_SETTING => {
-            (&[Level::Database, Level::System], "ALTER DATABASE or ALTER SYSTEM")
-        }
+        LEADERS_SETTING => (&[Level::Database, Level::System], "ALTER DATABASE or ALTER SYSTEM"),
         ONLY_DATABASE => (&[Level::Role], "ALTER ROLE, without IN DATABASE"),
         _ => return Ok(()),
     };

@@ -1,7 +1,6 @@
 //! Prepares statements, for the extended protocol and for `PREPARE` and `EXECUTE` in SQL. Both
 //! share one set of names.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -16,6 +15,7 @@ use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{Statement, StatementKind, parse};
 use quorate_planner::plan::Prepared;
 use quorate_planner::rows::Placement;
+use quorate_planner::syntax::capitals::with_quotes;
 use quorate_planner::syntax::legacy_strings::as_standard;
 use quorate_planner::types::PgType;
 use quorate_planner::types::datetime::has_relative_word;
@@ -48,14 +48,6 @@ fn with_legacy_strings(statements: Vec<Statement>) -> Result<Vec<Statement>, Sql
 }
 
 impl Executor {
-    /// A text with quotes around the names that keep their capitals in this database.
-    fn spelled<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        match text.is_ascii() || self.gateway.schema.folds_all_letters() {
-            true => Cow::Borrowed(text),
-            false => self.newest_catalog().spelled(text),
-        }
-    }
-
     /// Parses a text into statements.
     pub fn split(&mut self, text: &str) -> Result<Vec<Statement>, SqlError> {
         if let Some((_, known)) = self.boundaries.iter().find(|(known, _)| **known == *text) {
@@ -64,9 +56,9 @@ impl Executor {
         // The node quotes its own texts by the standard, whatever a database's owner has set.
         let is_standard = self.client.is_internal || self.settings.cached().has_standard_strings;
         let statements = match is_standard {
-            true => self.client.watched(|| parse(&self.spelled(text)))?,
+            true => self.client.watched(|| parse(&with_quotes(text)))?,
             false => {
-                let parsed = self.client.watched(|| parse(&self.spelled(&as_standard(text))));
+                let parsed = self.client.watched(|| parse(&with_quotes(&as_standard(text))));
                 with_legacy_strings(parsed?)?
             }
         };

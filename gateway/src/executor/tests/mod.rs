@@ -3,12 +3,11 @@
 mod altering;
 mod damage;
 mod earlier;
-mod entries;
 mod features;
-mod folding;
 mod garbage;
 mod implicit;
 mod ingestion;
+mod listed;
 mod privileges;
 mod sequences;
 mod statistics;
@@ -167,7 +166,7 @@ async fn a_transaction_is_known_by_its_id() {
         run(&mut one, &format!("INSERT INTO t VALUES ({})", end.len())).await.unwrap();
         let id = value(&mut one, if_assigned).await.unwrap().expect("it has written");
         assert_eq!(value(&mut one, "SELECT pg_current_xact_id()").await, Ok(Some(id.clone())));
-        let asked = format!("SELECT pg_xact_status({id})");
+        let asked = format!("SELECT pg_xact_status('{id}')");
         assert_eq!(value(&mut other, &asked).await, Ok(Some("in progress".into())));
         run(&mut one, end).await.unwrap();
         let mut said = value(&mut other, &asked).await.unwrap();

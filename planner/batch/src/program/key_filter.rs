@@ -1,8 +1,7 @@
 //! The integer keys of a join's hash table, as a filter for the scan that feeds its other side.
 //!
 //! # Invariants
-//! * A filter keeps every row whose key is in the hash table. It may keep others, so a node of an
-//!   older release can ignore it.
+//! * A filter keeps every row whose key is in the hash table. It may keep others.
 
 use std::sync::{Arc, OnceLock};
 

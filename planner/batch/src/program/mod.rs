@@ -6,9 +6,8 @@
 //! Functions travel by name, must be ones every node has, and run with the default settings. The
 //! output is an Arrow IPC stream.
 //!
-//! A node of an older release ignores aggregates, a sample, the keys of a join or a choice of the
-//! nearest rows, and puts out the rows. So the output is tagged with its kind, and the gateway does
-//! what was left undone.
+//! The source of a page may leave aggregates, a sample, the keys of a join or a choice of the
+//! nearest rows undone. So the output is tagged with its kind, and the gateway does the rest.
 
 mod bounds;
 mod codec;

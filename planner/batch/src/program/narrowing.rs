@@ -8,7 +8,7 @@ use quorate_catalog::row::append_narrowed;
 use quorate_txn::sorted_rows::{self, Rows};
 use quorate_types::error::{SqlError, SqlResult};
 
-/// The first byte of such a program. The ids of the columns follow. From format 26 on.
+/// The first byte of such a program. The ids of the columns follow.
 pub(super) const KIND: u8 = 2;
 
 /// The program that keeps these columns.

@@ -1,7 +1,6 @@
 //! The messages in which the filter of a scan program travels.
 //!
-//! Nodes of all releases exchange them, so no tag and no meaning may change. They began as a part
-//! of DataFusion 55's protobuf, which releases up to 0.7.0 read with that library.
+//! Nodes exchange them during an upgrade too, so no tag and no meaning may change.
 
 use prost::{Message, Oneof};
 

@@ -1,6 +1,5 @@
 //! The functions that ask for ids of transactions.
 
-use quorate_catalog::features::Feature;
 use quorate_functions::transactions::{Question, id_in, snapshot_name, value_of};
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
@@ -16,18 +15,14 @@ pub(super) fn ask(
 ) -> SqlResult<Reply> {
     run.session.check_is_own()?;
     let other = args.first().map(id_in).transpose()?.unwrap_or_default();
-    let Run { txn, session, .. } = run.clone();
+    let txn = run.txn.clone();
     Ok(Reply::Later(Box::pin(async move {
         match question {
             Question::Id | Question::IdIfAssigned => {
                 let id = txn.transaction_id(question == Question::Id).await?;
                 id.map_or(Ok(Datum::Null), |id| value_of(id, ty))
             }
-            Question::Snapshot => {
-                // Nodes of earlier releases give ids that no snapshot has.
-                session.require(Feature::TransactionIds).await?;
-                Ok(txn.ended_transactions().await?.to_bytes().into())
-            }
+            Question::Snapshot => Ok(txn.ended_transactions().await?.to_bytes().into()),
             Question::Export => Ok(snapshot_name(txn.exported_timestamp().await?).into()),
             Question::Status => {
                 let status = txn.transaction_status(other).await?;

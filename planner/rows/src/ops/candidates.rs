@@ -18,7 +18,7 @@ use crate::plan::nearest::candidates_for;
 use crate::{SearchEffort, quantizers};
 
 /// The first byte of the program, which a [`quorate_functions::vectors::Probe`] follows. Its output
-/// has the keys of entries, each with its estimate. From format 32 on.
+/// has the keys of entries, each with its estimate.
 pub const PROGRAM_KIND: u8 = 3;
 
 /// A search for ten rows reads so many times the root of the number of lists. On embeddings of

@@ -22,24 +22,15 @@ pub(super) struct Streamed {
     /// A publication lacks some kinds of changes or some rows, so the net effect of two changes of
     /// a row is not what its consumer would get. Each change after the first has a record.
     pub is_selective: bool,
-    /// Before format 39: a row must keep its key, which would be sent as a delete and an insert.
-    pub keeps_keys: bool,
-    /// Before format 39: a deleted key must stay free, because an update would be sent.
-    pub keeps_deletions: bool,
 }
 
 impl Streamed {
     /// `None` if no publication has the table.
     pub fn of(catalog: &CatalogSnapshot, table: &Arc<TableDef>) -> Option<Self> {
         catalog.publications_of(table).next()?;
-        let keeps_keys = catalog.publishes_without(table, &Operation::OF_ROWS);
         let is_filtered = catalog.publications_of(table).any(|(_, of)| of.filter.is_some());
-        Some(Self {
-            is_selective: keeps_keys || is_filtered,
-            keeps_keys,
-            keeps_deletions: catalog
-                .publishes_without(table, &[Operation::Insert, Operation::Update]),
-        })
+        let is_selective = is_filtered || catalog.publishes_without(table, &Operation::OF_ROWS);
+        Some(Self { is_selective })
     }
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_bind::tree::{CheckKind, Expr, Kind, RowShape};
-use quorate_catalog::features::needed_by_value;
 use quorate_catalog::{ColumnDef, IndexDef, IndexId, TableDef};
 use quorate_functions::vectors::Quantizer;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -14,7 +13,6 @@ use quorate_types::text::to_text;
 
 use super::entries::{Entry, Row, check_float_keys};
 use crate::eval::Program;
-use crate::host::Session;
 use crate::ops::{Builder, Reset, slots};
 use crate::undecoded::Undecoded;
 use crate::{Frame, Slot, quantizers};
@@ -114,7 +112,7 @@ impl Shape {
         let name = index.map_or("", |index| index.name.local());
         let message = format!("index \"{name}\" cannot check new keys until it is rebuilt");
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .with_detail("An earlier release has computed other values for its expression.")
+            .with_detail("An upgrade has changed the values of its expression.")
             .with_hint(
                 "Finish the upgrade. If the rebuild fails, correct the rows and run REINDEX.",
             ))
@@ -166,15 +164,11 @@ impl Shape {
         untouched.decode_into(row, frame[Slot::from(untouched.stored)].bytes()?)
     }
 
-    /// Refuses a row that violates `NOT NULL` or a `CHECK`, or that some node could not read.
+    /// Refuses a row that violates `NOT NULL` or a `CHECK`.
     pub async fn check(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
         if self.may_refuse_null(row) {
             self.complete(row, frame)?;
             check_not_null(&self.def, row)?;
-        }
-        let session = &frame.run()?.session;
-        if !session.has_every_feature() {
-            require_features(&**session, &self.def.columns, row).await?;
         }
         if self.checks.is_empty() {
             return Ok(());
@@ -229,19 +223,6 @@ impl Shape {
         Ok(())
     }
 
-    /// Refuses a row with its parts if some node could not read an entry of its indexes.
-    pub async fn check_parts(&mut self, row: &Row, frame: &mut Frame) -> SqlResult<()> {
-        if self.parts.1.is_empty() {
-            return Ok(());
-        }
-        let session = &frame.run()?.session;
-        if !session.has_every_feature() {
-            let parts = &row[row.len() - self.parts.1.len()..];
-            require_features(&**session, &self.def.computed, parts).await?;
-        }
-        Ok(())
-    }
-
     pub(super) fn release(&mut self) {
         self.quantizers = None;
         let checks = self
@@ -253,20 +234,6 @@ impl Shape {
             .chain([&mut self.generated.0, &mut self.parts.0])
             .for_each(|program| program.reset(Reset::Release));
     }
-}
-
-/// Refuses values that the cluster's format does not have yet.
-async fn require_features(
-    session: &dyn Session,
-    columns: &[ColumnDef],
-    values: &[Datum<'static>],
-) -> SqlResult<()> {
-    for (column, value) in columns.iter().zip(values) {
-        if let Some(feature) = needed_by_value(value, column.ty)? {
-            session.require(feature).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Adds the table and the row at fault to an error.

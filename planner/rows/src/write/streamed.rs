@@ -5,8 +5,6 @@
 //! again each get a record, which has the order of the statements.
 
 use bytes::Bytes;
-use quorate_catalog::features::Feature;
-use quorate_catalog::listed::publications::partly_published;
 use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::stream_records::{Order, RowRecord, Step, StreamRecord, id_in, records_of};
 use quorate_types::error::{SqlError, SqlResult};
@@ -16,10 +14,6 @@ use super::published::{Dependence, unordered};
 use super::row_ids::{micros_after, row_id};
 use super::{Pending, Target};
 use crate::Run;
-
-fn has_records(run: &Run) -> bool {
-    run.session.is_known_to_have(Feature::OrderedChanges)
-}
 
 fn stored_pair(entries: &Entries) -> SqlResult<&(Bytes, Bytes)> {
     entries[0].pair.as_ref().ok_or_else(|| SqlError::internal("a row without its key"))
@@ -83,14 +77,13 @@ impl Pending {
         row: &Entries,
         run: &Run,
     ) -> SqlResult<()> {
-        let Some(streamed) = &target.streamed else { return Ok(()) };
+        if target.streamed.is_none() {
+            return Ok(());
+        }
         let new @ (key, _) = stored_pair(row)?;
         match self.has_changed(key)? || run.txn.has_deleted(key)? {
-            true if has_records(run) => self.record_row((None, Some(new)), |_| Order::InTurn, run),
-            true if streamed.keeps_deletions => {
-                Err(partly_published("inserting a key that was just deleted", &target.def))
-            }
-            _ => Ok(()),
+            true => self.record_row((None, Some(new)), |_| Order::InTurn, run),
+            false => Ok(()),
         }
     }
 
@@ -103,12 +96,7 @@ impl Pending {
     ) -> SqlResult<()> {
         let Some(streamed) = &target.streamed else { return Ok(()) };
         let (key, _) = stored_pair(row)?;
-        let inserted = run.txn.inserted_value(key)?;
-        if !has_records(run) {
-            let Some(value) = inserted else { return Ok(()) };
-            return self.record(run, |_| StreamRecord::PassingRow { key: key.clone(), value });
-        }
-        let is_hidden = inserted.is_some()
+        let is_hidden = run.txn.inserted_value(key)?.is_some()
             || streamed.is_selective && run.txn.written_value(key)?.is_some()
             || self.is_overtaken(&row[..1], &[])?;
         if !is_hidden {
@@ -129,12 +117,6 @@ impl Pending {
         let Some(streamed) = &target.streamed else { return Ok(()) };
         let (key, _) = stored_pair(before)?;
         let new = stored_pair(after)?;
-        if !has_records(run) {
-            return match streamed.keeps_keys && new.0 != key {
-                true => Err(partly_published("changing a primary key or a shard key", &target.def)),
-                false => Ok(()),
-            };
-        }
         let excludes = |entry: &Entry| {
             let index = target.def.indexes.iter().find(|index| index.id == entry.index);
             index.is_some_and(|of| of.exclusion.is_some() && !of.unique && of.deferred.is_none())

@@ -532,7 +532,6 @@ impl Writer {
             }
             leaf.identify(&mut stored, was.filter(|_| !is_new).map(|(_, key, _)| key), frame)?;
             leaf.shape.add_parts(&mut stored, frame).await?;
-            leaf.shape.check_parts(&stored, frame).await?;
             self.last_leaf = number;
             return Ok(Completed::Row(number, stored));
         }

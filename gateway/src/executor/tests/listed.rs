@@ -1,10 +1,6 @@
-//! Listed objects behave alike as entries of their database's row and with rows of their own.
-
-use std::sync::atomic::Ordering;
+//! Listed objects in copies of databases, under other owners, and beside other changes.
 
 use quorate_planner::catalog::CatalogSnapshot;
-use quorate_planner::catalog::store::entries::database_of_entry;
-use quorate_proto::Feature;
 
 use super::*;
 
@@ -41,37 +37,31 @@ fn objects(whole: &CatalogSnapshot) -> Vec<String> {
     all
 }
 
-/// A session in a cluster of some format that has the objects.
-async fn with_objects(format: u32) -> (Arc<FakeNode>, Executor) {
+/// A session in a cluster that has the objects.
+async fn with_objects() -> Executor {
     let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
     let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
-    node.format.store(format, Ordering::Relaxed);
     let gateway = gateway(&node, &clock);
     gateway.catalog().refresh().await.unwrap();
     let mut client = session(&gateway);
     run(&mut client, CREATE).await.unwrap();
-    (node, client)
+    client
 }
 
 /// The objects of a catalog that is read from its rows. The gateway's own must have the same.
-async fn stored(client: &Executor, are_entries: bool) -> Vec<String> {
+async fn stored(client: &Executor) -> Vec<String> {
     let txn = quorate_kvclient::Txn::begin(client.gateway.kv().clone(), false);
     let read = quorate_services::schema::reading::read(&txn).await.unwrap();
     assert_eq!(objects(&read), objects(&client.gateway.catalog().current()));
-    assert!(read.all_listed().all(|def| database_of_entry(def.id).is_some() == are_entries));
     objects(&read)
 }
 
 #[tokio::test]
-async fn statements_do_the_same_to_entries_as_to_rows() {
-    let format = Feature::ListedDefinitions.format();
-    let (_, mut old) = with_objects(format - 1).await;
-    let (_, mut new) = with_objects(format).await;
+async fn listed_objects_follow_their_databases_and_owners() {
+    let mut client = with_objects().await;
     for sql in CHANGES {
-        for client in [&mut old, &mut new] {
-            run(client, sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
-        }
-        assert_eq!(stored(&old, true).await, stored(&new, false).await, "{sql}");
+        run(&mut client, sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+        assert!(!stored(&client).await.is_empty(), "{sql}");
     }
     let left = [
         "other: event trigger noted of quorate",
@@ -80,24 +70,7 @@ async fn statements_do_the_same_to_entries_as_to_rows() {
         "other: text search configuration s.c of keeper",
         "other: text search dictionary s.d of keeper",
     ];
-    assert_eq!(stored(&old, true).await, left);
-}
-
-#[tokio::test]
-async fn entries_keep_their_owners_and_oids_when_they_get_rows() {
-    let format = Feature::ListedDefinitions.format();
-    let (node, mut client) = with_objects(format - 1).await;
-    run(&mut client, CHANGES[0]).await.unwrap();
-    let oids = |client: &Executor| {
-        Vec::from_iter(client.gateway.catalog().current().all_listed().map(|def| def.oid))
-    };
-    let before = (stored(&client, true).await, oids(&client));
-    assert_eq!(before.0.len(), 10);
-    client.gateway.schema.upgrade().await.unwrap();
-    assert_eq!(stored(&client, true).await, before.0);
-    node.format.store(format, Ordering::Relaxed);
-    client.gateway.schema.upgrade().await.unwrap();
-    assert_eq!((stored(&client, false).await, oids(&client)), before);
+    assert_eq!(stored(&client).await, left);
 }
 
 /// Runs a block, a statement of another session, and the block's commit. Returns the error of the
@@ -112,21 +85,14 @@ async fn beside(client: &mut Executor, block: &str, other: &str) -> Option<SqlSt
 
 #[tokio::test]
 async fn a_change_waits_only_for_the_listed_objects_that_it_needs() {
-    let format = Feature::ListedDefinitions.format();
-    for (format, is_waiting) in [(format - 1, true), (format, false)] {
-        let (_, mut client) = with_objects(format).await;
-        assert_eq!(
-            beside(&mut client, "CREATE TABLE u (a text)", "DROP PUBLICATION p").await,
-            None
-        );
-        let error = beside(&mut client, "CREATE PUBLICATION a", "CREATE PUBLICATION b").await;
-        assert_eq!(error, is_waiting.then_some(SqlState::LOCK_NOT_AVAILABLE));
-    }
+    let mut client = with_objects().await;
+    assert_eq!(beside(&mut client, "CREATE TABLE u (a text)", "DROP PUBLICATION p").await, None);
+    assert_eq!(beside(&mut client, "CREATE PUBLICATION a", "CREATE PUBLICATION b").await, None);
 }
 
 #[tokio::test]
 async fn a_configuration_stays_as_it_is_beside_an_uncommitted_index() {
-    let (_, mut client) = with_objects(Feature::ListedDefinitions.format()).await;
+    let mut client = with_objects().await;
     let index = "CREATE TABLE u (a text); CREATE INDEX ON u USING gin (to_tsvector('s.c', a))";
     for change in [
         "ALTER TEXT SEARCH CONFIGURATION s.c ALTER MAPPING FOR asciiword WITH english_stem",
