@@ -29,8 +29,8 @@ pub(crate) fn is_closed(table: &TableDef) -> bool {
         || table.indexes.iter().any(|index| index.state == IndexState::Building)
 }
 
-/// Waits for a change of a table that no lock stands for: its gateway has died or runs an older
-/// release, or the change is being rolled back.
+/// Waits for a change of a table that no lock stands for: its gateway has died, or the change is
+/// being rolled back.
 ///
 /// # Errors
 /// As for a table lock; `55006` if the change goes on for too long.

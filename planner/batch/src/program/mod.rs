@@ -5,9 +5,6 @@
 //! and a limit. The filter has the messages of `wire`, with parameters replaced by their values.
 //! Functions travel by name, must be ones every node has, and run with the default settings. The
 //! output is an Arrow IPC stream.
-//!
-//! The source of a page may leave aggregates, a sample, the keys of a join or a choice of the
-//! nearest rows undone. So the output is tagged with its kind, and the gateway does the rest.
 
 mod bounds;
 mod codec;
@@ -56,7 +53,7 @@ use summary::Summary;
 
 use crate::error::OrSql as _;
 
-/// In the metadata of an output that has states of aggregates.
+/// In the metadata of an output that has states of aggregates. Gateways up to 0.15 look for it.
 const STATES: &str = "quorate.states";
 
 /// Rows that are decoded before the filter looks at them.

@@ -18,8 +18,8 @@ use quorate_types::keyenc::owned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
-    Aggregates, KeyFilter, NearestRows, PROGRAM_BYTES_MAX, Parts, ProgramEngine, STATES, Summary,
-    codec, filter,
+    Aggregates, KeyFilter, NearestRows, PROGRAM_BYTES_MAX, Parts, ProgramEngine, Summary, codec,
+    filter,
 };
 use crate::values;
 
@@ -32,8 +32,7 @@ pub struct Reader {
     parts: Parts,
     program: Arc<ScanProgram>,
     columns: Vec<(usize, Col)>,
-    rows: SchemaRef,
-    summary: Option<Summary>,
+    schema: SchemaRef,
 }
 
 impl Serialize for Reader {
@@ -54,7 +53,8 @@ impl Reader {
         let rows = Arc::new(parts.layout.schema().project(&parts.projection)?);
         let summary =
             parts.aggregates.clone().map(|calls| Summary::new(calls, &rows)).transpose()?;
-        Ok(Self { program: parts.program()?, parts, columns, rows, summary })
+        let schema = summary.map_or(rows, |summary| Arc::clone(summary.schema()));
+        Ok(Self { program: parts.program()?, parts, columns, schema })
     }
 
     /// A program that returns at least the `wanted` columns of the rows that meet some conditions.
@@ -146,7 +146,7 @@ impl Reader {
 
     /// The columns of [`Reader::page`].
     pub fn schema(&self) -> &SchemaRef {
-        self.summary.as_ref().map_or(&self.rows, Summary::schema)
+        &self.schema
     }
 
     /// The output for a page. What the page's source has left undone is done here.
@@ -164,18 +164,13 @@ impl Reader {
             return Ok(RecordBatch::new_empty(Arc::clone(self.schema())));
         }
         let reader = StreamReader::try_new(output, None)?;
-        let has_states = reader.schema().metadata().contains_key(STATES);
-        let schema = if has_states { self.schema() } else { &self.rows };
+        let schema = self.schema();
         let batches = reader.map(|batch| {
             batch
                 .map_err(Into::into)
                 .and_then(|batch| values::batch(schema, batch.columns().to_vec(), batch.num_rows()))
         });
-        let batch = concat_batches(schema, &batches.collect::<SqlResult<Vec<_>>>()?)?;
-        self.summary
-            .as_ref()
-            .filter(|_| !has_states)
-            .map_or(Ok(batch.clone()), |summary| summary.of(vec![batch]))
+        Ok(concat_batches(schema, &batches.collect::<SqlResult<Vec<_>>>()?)?)
     }
 }
 
