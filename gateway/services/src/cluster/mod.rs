@@ -27,6 +27,8 @@ pub struct Cluster {
     kv: Arc<KvClient>,
     /// A format that the cluster is known to have. It only rises.
     format: AtomicU32,
+    /// The format that the cluster has jumped from, or 0. It is stored before `format`.
+    origin_format: AtomicU32,
     /// The changes of nodes that this gateway has observed.
     pub events: events::Events,
 }
@@ -36,7 +38,8 @@ impl Cluster {
     pub fn new(kv: &Arc<KvClient>) -> Arc<Self> {
         let events = events::Events::default();
         events.add(kv.clock().physical(), "", "the node has started");
-        Arc::new(Self { kv: kv.clone(), format: AtomicU32::new(OLDEST_FORMAT), events })
+        let format = AtomicU32::new(OLDEST_FORMAT);
+        Arc::new(Self { kv: kv.clone(), format, origin_format: AtomicU32::new(0), events })
     }
 
     /// The connections to the nodes.
@@ -91,7 +94,8 @@ impl Cluster {
         let body = node_request::Body::Report(pb::ReportRequest::default());
         match self.ask_any_node(body).await? {
             node_response::Body::Report(report) => {
-                self.format.fetch_max(report.format, Ordering::Relaxed);
+                self.origin_format.fetch_max(report.origin_format, Ordering::SeqCst);
+                self.format.fetch_max(report.format, Ordering::SeqCst);
                 self.events.observe(
                     self.kv.clock().physical(),
                     self.connector().this_node(),
