@@ -30,8 +30,8 @@ use crate::executor::{Executor, Hello, Outcome, Situation};
 
 mod failures;
 mod moments;
-mod names;
 mod objects;
+mod upgrades;
 
 struct Cluster {
     physical: Arc<TestClock>,

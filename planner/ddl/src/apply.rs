@@ -84,7 +84,7 @@ impl DdlOp {
             }
         }?;
         if matches!(self, Self::Routine(_) | Self::Type(_)) {
-            extensions::members::check_new_names(catalog, &change, false)?;
+            extensions::members::check_new_names(catalog, &change)?;
         }
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
             schemas::change::for_temporary(catalog, name, ObjectId(ids()).unmarked(), &mut change)?;

@@ -3,29 +3,30 @@
 //! sequences' positions. Storage that tables have given up since is backed up like a table.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::changes::{Event, Past};
 use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::catalog::databases::selection::with_descendants;
-use quorate_planner::catalog::names::folding::FOLDING_SETTING;
 use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::sequences::decode_state;
 use quorate_planner::catalog::store::codec::{self, Definition};
-use quorate_planner::catalog::store::entries::database_of_entry;
 use quorate_planner::catalog::{
     CatalogSnapshot, SequenceState, TableDef, catalog_span, decode_catalog,
 };
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{Span, WriteOp};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::Timestamp;
+use quorate_planner::upgrade::backups::folding_databases;
+use quorate_proto::{MIXED_FORMAT_MIN, Timestamp};
 use quorate_txn::keys::next_key;
 
 use super::files;
 use super::files::{FileInfo, Rows, damaged, states};
 use super::history::{push_versions, versions};
+use super::lifting::Formats;
 use super::manifest::{Manifest, TableBackup};
 use super::selection::{chosen, lasting};
 use super::store::Store;
@@ -48,12 +49,13 @@ impl CatalogHistory {
         txn: &Txn,
         after: Timestamp,
         (names, tables): (&[QualifiedName], &[TableDef]),
+        formats: Formats,
     ) -> Result<Self, SqlError> {
         let mut history = Self { since: after, first: after, versions: Vec::new() };
         history.add(txn, catalog_span(), after).await?;
         history.first = history.versions.iter().map(|event| event.ts).min().unwrap_or(after);
         if !names.is_empty() {
-            history.versions = history.needed_by(names, tables)?;
+            history.versions = history.needed_by(names, tables, formats)?;
         }
         let mut positions = BTreeSet::new();
         for definition in history.definitions() {
@@ -90,17 +92,19 @@ impl CatalogHistory {
         &self,
         names: &[QualifiedName],
         tables: &[TableDef],
+        formats: Formats,
     ) -> Result<Vec<Event>, SqlError> {
         let mut moments = BTreeMap::<_, BTreeMap<_, _>>::new();
         for Event { key, ts, value } in &self.versions {
             let moment = if *ts <= self.since { Timestamp::ZERO } else { *ts };
             moments.entry(moment).or_default().insert(&key[..], value.as_deref());
         }
-        let mut catalog = CatalogSnapshot::default();
+        let mut stored = Arc::new(CatalogSnapshot::default());
         let mut before = BTreeMap::new();
         let mut versions = Vec::new();
         for (ts, rows) in moments {
-            catalog = catalog.with_rows(rows)?;
+            stored = Arc::new(stored.with_rows(rows)?);
+            let catalog = formats.saved(stored.clone());
             let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
             let is_meant = |table: &&&TableDef| {
                 names.contains(&table.name) || tables.iter().any(|known| known.id == table.id)
@@ -113,14 +117,10 @@ impl CatalogHistory {
             let mut others = Definitions::of(&catalog);
             others.only_for(&Vec::from_iter(&kept));
             let mut now = BTreeMap::new();
-            for write in
-                kept.iter().map(codec::put_table).chain(others.writes()?.into_iter().map(Ok))
-            {
+            let rest = others.writes()?.into_iter().chain(catalog.level().map(codec::put_level));
+            for write in kept.iter().map(codec::put_table).chain(rest.map(Ok)) {
                 let WriteOp { key, value, .. } = write?;
-                // An entry of an earlier format has no row.
-                let id = codec::object_in(&key).or_else(|| codec::rights_in(&key));
-                let is_row =
-                    catalog_span().contains(&key) && id.and_then(database_of_entry).is_none();
+                let is_row = catalog_span().contains(&key);
                 now.extend(value.filter(|_| is_row).map(|value| (key, value)));
             }
             let keys: BTreeSet<&Bytes> = before.keys().chain(now.keys()).collect();
@@ -161,20 +161,8 @@ impl CatalogHistory {
     }
 }
 
-/// The databases that get the setting to fold all letters only later, by their earlier names. They
-/// have folded without it until the upgrade to format 44.
-fn folding_later(mut later: Definitions, earlier: &Definitions) -> Vec<String> {
-    for row in &earlier.access {
-        if row.settings.iter().any(|setting| setting.name == FOLDING_SETTING) {
-            later.access.retain(|known| known.on != row.on);
-        }
-    }
-    later.schemas.clone_from(&earlier.schemas);
-    later.folding_databases()
-}
-
 /// Gives a manifest the tables and definitions of an earlier moment, and the positions that its
-/// sequences had then.
+/// sequences had then. Returns the format that those definitions have.
 ///
 /// # Errors
 /// `XX001` if the file of the catalog is damaged.
@@ -182,12 +170,12 @@ pub(super) async fn rewind(
     manifest: &mut Manifest,
     (store, folder): (&dyn Store, &str),
     moment: Timestamp,
-) -> Result<(), SqlError> {
+) -> Result<u32, SqlError> {
     if moment < manifest.timestamp {
         manifest.subscriptions.iter_mut().for_each(quorate_services::subscriptions::Saved::detach);
     }
     let Some(earlier) = manifest.earlier.take().filter(|_| moment < manifest.timestamp) else {
-        return Ok(());
+        return Ok(manifest.cluster_format);
     };
     let file = &earlier.catalog;
     let rows = states(file, files::rows(file, &store.get(folder, &file.name).await?)?, moment)?;
@@ -197,7 +185,9 @@ pub(super) async fn rewind(
     let has_changed = manifest.since.is_some_and(|since| moment < since);
     if has_changed {
         let later = std::mem::replace(&mut manifest.definitions, Definitions::of(&catalog));
-        manifest.folding.extend(folding_later(later, &manifest.definitions));
+        // The lift needs the later settings, under the names that the databases had.
+        let schemas = manifest.definitions.schemas.clone();
+        manifest.folding.extend(folding_databases(&Definitions { schemas, ..later }));
     }
     for sequence in &mut manifest.definitions.sequences {
         let stored = rows.get(&sequence.definition.key()).map(|row| decode_state(row));
@@ -205,7 +195,7 @@ pub(super) async fn rewind(
             stored.transpose()?.unwrap_or_else(|| sequence.definition.beginning());
     }
     if !has_changed {
-        return Ok(());
+        return Ok(manifest.cluster_format);
     }
     let stored = std::mem::take(&mut manifest.tables).into_iter().chain(earlier.tables);
     let mut stored: BTreeMap<_, _> =
@@ -220,5 +210,6 @@ pub(super) async fn rewind(
         let statistics = table.statistics.filter(|_| table.definition == definition);
         manifest.tables.push(TableBackup { definition, statistics, ..table });
     }
-    Ok(())
+    let origin = earlier.origin.unwrap_or(manifest.cluster_format.min(MIXED_FORMAT_MIN));
+    Ok(catalog.level().unwrap_or(origin))
 }

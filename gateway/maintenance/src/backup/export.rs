@@ -18,12 +18,13 @@ use quorate_planner::catalog::databases::selection::with_descendants;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::{OLDEST_FORMAT, Timestamp};
+use quorate_planner::upgrade::backups::folding_databases;
+use quorate_proto::Timestamp;
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::databases::read_definitions;
-use quorate_services::schema::reading::read;
+use quorate_services::schema::reading::{origin, read_stored};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::keys::Bucket;
 
@@ -31,6 +32,7 @@ use super::chain::Base;
 use super::earlier::CatalogHistory;
 use super::files::{FILE_BYTES, FileInfo, GONE, PRESENT, Rows};
 use super::history::{add_history, unchanged_since};
+use super::lifting::Formats;
 use super::listing::check_destination;
 use super::manifest::{
     CHANGES_FORMAT, Earlier, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup, prefix_of,
@@ -227,9 +229,10 @@ impl Backups {
         base: Option<Base>,
         history: bool,
     ) -> Result<Summary, SqlError> {
-        let cluster_format = self.cluster.report().await?.format.max(OLDEST_FORMAT);
+        let present = self.cluster.report().await?.format;
+        let formats = Formats { present, origin: origin(&self.kv).await? };
         let timestamp = txn.read_ts();
-        let catalog = read(&txn).await?;
+        let catalog = formats.saved(Arc::new(read_stored(&txn).await?));
         // Reading a page compares definitions with this gateway's catalog, which must not be older.
         self.catalog.refresh().await?;
         let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
@@ -238,7 +241,7 @@ impl Backups {
         let mut others = read_definitions(&txn, &catalog).await?;
         let mut folding = Vec::new();
         if !tables.is_empty() {
-            folding = others.folding_databases();
+            folding = folding_databases(&others);
             others.only_for(&definitions.iter().collect::<Vec<_>>());
         }
         let folder = store::name(timestamp);
@@ -247,7 +250,7 @@ impl Backups {
         let history_after = if history { before } else { Timestamp::ZERO };
         let mut manifest = Manifest {
             format: format_of(history, base.is_some()),
-            cluster_format,
+            cluster_format: present,
             kind: if base.is_some() { Kind::Incremental } else { Kind::Full },
             timestamp,
             tables: definitions.iter().map(TableBackup::without_files).collect(),
@@ -274,7 +277,8 @@ impl Backups {
             let has_changed;
             (schema_since, has_changed) = unchanged_since(&export.txn, history_after).await?;
             if has_changed || !manifest.definitions.sequences.is_empty() {
-                let past = CatalogHistory::read(&export.txn, history_after, (tables, &stored));
+                let past =
+                    CatalogHistory::read(&export.txn, history_after, (tables, &stored), formats);
                 let past = earlier.insert(past.await.map_err(too_late)?);
                 stored.extend(past.former_tables(&stored)?);
             }
@@ -294,7 +298,8 @@ impl Backups {
         if let Some(past) = earlier {
             let since = rows_since.max(past.since.min(schema_since)).min(timestamp);
             let catalog = past.write(&*export.store, &export.folder).await?;
-            manifest.earlier = Some(Earlier { since, catalog, tables: former });
+            manifest.earlier =
+                Some(Earlier { since, catalog, origin: Some(formats.origin), tables: former });
         }
         manifest.write(&*export.store, &export.folder).await?;
         Ok(manifest.summary())

@@ -30,13 +30,14 @@ use super::differences::admit;
 use super::earlier::rewind;
 use super::files::{self, FileInfo, damaged, states};
 use super::left_links::{LeftLink, left_links};
+use super::lifting::{bind_restored, lift, selected_warnings};
 use super::lockout::check_logins;
 use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
 use super::pausing::pause;
 use super::publish::check_names;
 use super::schedules::{Schedule, Schedules};
-use super::selection::{check_sound, folded, select};
+use super::selection::{check_sound, select};
 use super::store::{self, Store};
 use super::table_load::{TableLoad, fill_index};
 use super::token_homes::TokenHomes;
@@ -132,8 +133,8 @@ fn drop_obstructed_casts(
     })
 }
 
-/// Lets the upgrade bind a materialized view anew if it may read relations that are not restored
-/// with it. Otherwise it would not follow their columns.
+/// Has a materialized view bound anew if it may read relations that are not restored with it.
+/// Otherwise it would not follow their columns.
 fn unbind_queries(saved: &[TableBackup], tables: &mut [TableDef], is_selection: bool) {
     for (saved, table) in saved.iter().zip(tables) {
         if let (Some(old), Some(new)) = (&saved.definition.materialized, &mut table.materialized)
@@ -199,14 +200,15 @@ impl Restores {
         if upto.is_none() {
             self.schedules.check_newest((&*store, url), timestamp).await?;
         }
-        manifest.check_cluster(self.cluster.report().await?.format)?;
-        rewind(&mut manifest, (&*store, &folder), timestamp).await?;
+        let format = self.cluster.report().await?.format;
+        manifest.check_cluster(format)?;
+        let origin = rewind(&mut manifest, (&*store, &folder), timestamp).await?;
         let target = self.catalog.refresh().await?;
+        let of_lift = lift(&mut manifest, origin, (&target, format))?;
         let saved = Vec::from_iter(manifest.tables.iter().map(|table| table.definition.clone()));
-        let folding = folded(&manifest, wanted);
         let token_homes = TokenHomes::of(&manifest, wanted);
-        manifest.definitions.move_old_defaults();
         select(&mut manifest, wanted, &target)?;
+        warnings.extend(selected_warnings(of_lift, (&manifest, &saved), wanted));
         let is_origin = manifest.cluster == cluster;
         let restored = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));
         check_sound(&restored)?;
@@ -241,9 +243,9 @@ impl Restores {
         add_namesakes(&mut renumbering, (&saved, &definitions), (&*target, is_origin));
         let oids = Arc::new(renumbering.oids(tables.iter().map(|table| &table.definition)));
         found.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
-        found.extend(others.keep_folding(&catalog, &definitions, folding.as_deref())?);
         warnings.extend(admit(differences, found)?);
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
+        warnings.extend(bind_restored(&catalog, &mut definitions)?);
         warnings.extend(pause(&mut definitions, &mut others, &target));
         check_logins(&others.system, &catalog, &self.cluster.report().await?.nodes)?;
         let marker = RestoreMarker::new(first, count);
@@ -274,7 +276,7 @@ impl Restores {
         Ok((Summary { rows, bytes: chain.bytes(), ..summary }, warnings))
     }
 
-    /// Makes the restored objects visible, and brings them up to date. Returns the warnings.
+    /// Makes the restored objects visible, and rebuilds their stale indexes. Returns the warnings.
     async fn publish(
         self: &Arc<Self>,
         (marker, restoring): (RestoreMarker, impl Send + 'static),
@@ -289,8 +291,7 @@ impl Restores {
             restores.reveal(marker, definitions, others).await
         });
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
-        // A backup of an earlier release has its definitions as they were written.
-        warnings.extend(self.schema.upgrade_restored().await.unwrap_or_else(|error| vec![error]));
+        warnings.extend(self.schema.upgrade().await.unwrap_or_else(|error| vec![error]));
         Ok(warnings)
     }
 
@@ -328,17 +329,17 @@ impl Restores {
     }
 }
 
-/// Leaves some indexes over expressions to the upgrade. A routine may read tables that are not
-/// loaded yet. It may also fail or give duplicates, like an expression of an earlier release under
-/// other settings or meanings, which must not fail the restore.
+/// Leaves some indexes over expressions to a rebuild. A routine may read tables that are not loaded
+/// yet. It may also fail or give duplicates, like a function whose results have changed, which must
+/// not fail the restore.
 fn postpone_expression_indexes(tables: &mut [TableDef]) {
-    use quorate_planner::catalog::meanings::changed_word;
     use quorate_planner::catalog::routines::lookup::without_marks;
-    for TableDef { indexes, computed, resolved, .. } in tables {
+    use quorate_planner::upgrade::meanings::changed_word;
+    for TableDef { indexes, computed, .. } in tables {
         let may_differ = computed.iter().filter(|part| {
             let sql = part.generated.as_deref().unwrap_or_default();
             let calls_routine = || without_marks(sql) != sql;
-            !*resolved || changed_word(part.computed_in, sql).is_some() || calls_routine()
+            changed_word(part.computed_in, sql).is_some() || calls_routine()
         });
         let ids = Vec::from_iter(may_differ.map(|part| part.id));
         for index in indexes.iter_mut().filter(|index| index.has_entries()) {
@@ -399,7 +400,7 @@ impl Import {
                 filled.indexes[place].stale = false;
                 let filled = Arc::new(without_postponed(&filled));
                 let (catalog, _) = self.catalog.beside(&table.name);
-                // The upgrade warns of an index that cannot be built.
+                // The rebuild warns of an index that cannot be built.
                 if let Ok(backfill) = self.restores.planner.backfill(&filled, &catalog) {
                     fill_index(&self.restores.kv, (table, index), backfill).await?;
                 }

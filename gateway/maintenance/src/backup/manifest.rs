@@ -10,7 +10,7 @@ use quorate_planner::catalog::roles::On;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::rows::statistics::TableStatistics;
-use quorate_proto::{OLDEST_FORMAT, Timestamp};
+use quorate_proto::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -86,8 +86,7 @@ pub struct Manifest {
     /// The subscriptions, if the backup covers the whole cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub subscriptions: Vec<quorate_services::subscriptions::Saved>,
-    /// The databases that fold all letters of names, if the backup has only tables and so no
-    /// settings. From format 45 of the cluster on.
+    /// What the lift must know of the databases' settings, if the backup has only tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub folding: Vec<String>,
     /// The earliest timestamp that can be restored with these tables and definitions.
@@ -109,6 +108,9 @@ pub struct Earlier {
     pub since: Timestamp,
     /// The versions of the catalog's rows and of the sequences' positions.
     pub catalog: FileInfo,
+    /// The format of the versions that have no level, if the backup records it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<u32>,
     /// The storage that was dropped or replaced, each with one of the definitions that it had.
     pub tables: Vec<TableBackup>,
 }
@@ -275,7 +277,7 @@ impl Manifest {
         Ok(Self::read_file(store, folder, PARTIAL_FILE).await?.map(|partial| (partial, true)))
     }
 
-    /// Whether a folder's manifest is empty. Release fe8622e left such files on a full disk.
+    /// Whether a folder's manifest is empty. A full disk may have left such a file.
     pub async fn is_empty(store: &dyn Store, folder: &str) -> bool {
         store.get(folder, FILE).await.is_ok_and(|bytes| bytes.is_empty())
     }
@@ -332,7 +334,6 @@ impl Manifest {
     /// # Errors
     /// `55000` if the cluster's format is older.
     pub fn check_cluster(&self, format: u32) -> Result<(), SqlError> {
-        let format = format.max(OLDEST_FORMAT);
         if self.cluster_format <= format {
             return Ok(());
         }

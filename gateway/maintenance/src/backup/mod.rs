@@ -23,8 +23,9 @@
 //! their versions, and the storage that was dropped or replaced (`earlier`).
 //!
 //! # `RESTORE`, step by step (`import`)
-//! 1. The backup is chosen (`choice`), and a name that is taken is refused. The tables get new ids,
-//!    and a row of the system keyspace names these before anything is written (`markers`).
+//! 1. The backup is chosen (`choice`), its definitions are lifted (`lifting`), and a name that is
+//!    taken is refused. The tables get new ids, and a row of the system keyspace names these before
+//!    anything is written (`markers`).
 //! 2. Rows and their index entries are ingested at current timestamps (`table_load`). The
 //!    tables are not in the catalog yet, so they are invisible.
 //! 3. One transaction adds all definitions to the catalog and deletes the marker (`publish`).
@@ -49,6 +50,7 @@ mod export;
 mod history;
 mod import;
 mod left_links;
+mod lifting;
 pub mod listing;
 mod lockout;
 pub mod manifest;

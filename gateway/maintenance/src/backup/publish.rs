@@ -73,6 +73,7 @@ impl Restores {
         let mut writes = tables.iter().map(put).collect::<Result<Vec<_>, _>>()?;
         let system = final_settings(&others.system, &catalog.access().system);
         writes.extend(Definitions { system, ..others.clone() }.writes()?);
+        writes.extend(self.schema.first_level(&catalog).await?);
         check_writes(&catalog, &writes)?;
         writes.into_iter().try_for_each(|write| txn.write(write))?;
         let version = catalog.version() + 1;

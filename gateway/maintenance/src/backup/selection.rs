@@ -11,7 +11,6 @@ use quorate_planner::ddl::sequences::change::rename_in;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::Restored;
-use quorate_proto::Feature;
 
 use super::manifest::Manifest;
 
@@ -40,17 +39,6 @@ pub(super) fn chosen(
                 the other tables.";
     found.iter().try_for_each(|table| table.check_usable()).map_err(|e| e.with_hint(hint))?;
     Ok(found.into_iter().map(|table| TableDef::clone(table).without_unfinished_work()).collect())
-}
-
-/// The databases whose restored names have had all their letters folded, by the names that they
-/// get. `None` stands for all.
-pub(super) fn folded(manifest: &Manifest, wanted: &Restored) -> Option<Vec<String>> {
-    let mut all = manifest.definitions.folding_databases();
-    all.extend(manifest.folding.iter().cloned());
-    if let Restored::Database(from, Some(to)) = wanted {
-        all = Vec::from_iter(all.contains(from).then(|| to.clone()));
-    }
-    Feature::Corrections.is_in(manifest.cluster_format).then_some(all)
 }
 
 /// Keeps what is to be restored into a catalog, under the names that it gets there.

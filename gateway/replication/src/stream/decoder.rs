@@ -14,12 +14,13 @@ use quorate_planner::infoschema::names_of;
 use quorate_planner::types::relations::{self, Names};
 use quorate_planner::types::style;
 use quorate_proto::{Timestamp, pb};
+use quorate_services::schema::reading::lifted;
 use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
 
 use super::relation::{Publishing, Relation};
 use super::timeline;
 use super::transaction::{Described, Phase, Place, Table, Transaction};
-use super::window::{RowChange, Window};
+use super::window::{RowChange, Version, Window};
 use crate::plugins::Plugin;
 use crate::position::Group;
 
@@ -37,8 +38,7 @@ pub(super) struct Decoder {
 /// The catalog before a group that has changed it.
 pub(super) struct Before<'a> {
     pub decoder: &'a mut Decoder,
-    /// That of all databases.
-    pub whole: &'a Arc<CatalogSnapshot>,
+    pub version: &'a Version,
     /// The objects that the group has changed.
     pub changed: &'a [ObjectId],
 }
@@ -189,13 +189,14 @@ impl Decoder {
         (before, notes): (&Before<'_>, &Notes),
         transaction: &mut Transaction,
     ) -> SqlResult<BTreeMap<Step, Self>> {
-        let mut whole = before.whole.clone();
+        let mut whole = before.version.stored.clone();
         let mut earlier = before.decoder.catalog.clone();
         let mut steps = BTreeMap::from([(Step(0), Self::new(earlier.clone(), plugin))]);
         for (step, rows) in &notes.definitions {
             let written = rows.iter().map(|(key, value)| (&key[..], value.as_deref()));
             whole = Arc::new(whole.with_rows(written)?);
-            let decoder = Self::new(whole.of(earlier.home()), plugin);
+            let decoder =
+                Self::new(lifted(&whole, before.version.origin).of(earlier.home()), plugin);
             let changed = rows.keys().filter_map(|key| object_in(key));
             decoder.add_truncations((plugin, *step), (&earlier, changed), transaction)?;
             earlier = decoder.catalog.clone();

@@ -24,6 +24,7 @@ use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::types::style;
 use quorate_proto::Timestamp;
+use quorate_services::schema::reading;
 use quorate_services::subscriptions;
 pub use relation::Shape;
 use tokio::sync::mpsc;
@@ -241,7 +242,8 @@ impl Stream {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         runtime::wait_until_passed(clock, after.last()).await;
-        let version = Version::read(&Poller::new(&slots.kv), database, after).await;
+        let origin = reading::origin(&slots.kv).await?;
+        let version = Version::read(&Poller::new(&slots.kv), (database, origin), after).await;
         let version = version.map_err(|error| explained(name, error))?;
         let stream = Self {
             slots: slots.clone(),
@@ -317,7 +319,7 @@ impl Stream {
                     let mut next = Decoder::new(version.catalog.clone(), plugin);
                     let before = Some(Before {
                         decoder: &mut self.decoder,
-                        whole: &self.version.whole,
+                        version: &self.version,
                         changed: &version.changed,
                     });
                     let transaction = next.transaction((plugin, &poller), changes, before).await?;

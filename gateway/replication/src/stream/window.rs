@@ -16,6 +16,7 @@ use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::kv::Span;
 use quorate_planner::row::primary_key_of_entry;
 use quorate_proto::{Timestamp, pb};
+use quorate_services::schema::reading::lifted;
 use quorate_spill::{Sorted, Sorter};
 use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
 
@@ -39,9 +40,11 @@ const IS_ROW_RECORD: u8 = 1 << 4;
 /// The catalog from a group on.
 #[derive(Clone)]
 pub(super) struct Version {
-    /// The catalog of all databases.
-    pub whole: Arc<CatalogSnapshot>,
-    /// The catalog of the slot's database.
+    /// The catalog of all databases as it is stored.
+    pub stored: Arc<CatalogSnapshot>,
+    /// The format of that catalog, if it has no level.
+    pub origin: u32,
+    /// The lifted catalog of the slot's database.
     pub catalog: Arc<CatalogSnapshot>,
     /// The objects whose definitions the group has changed.
     pub changed: Vec<ObjectId>,
@@ -78,17 +81,26 @@ pub(super) struct Window {
 }
 
 impl Version {
+    fn of(stored: CatalogSnapshot, (database, origin): (ObjectId, u32)) -> SqlResult<Self> {
+        let stored = Arc::new(stored);
+        let catalog = catalog_of(&lifted(&stored, origin), database)?;
+        Ok(Self { stored, origin, catalog, changed: Vec::new() })
+    }
+
     /// Reads the whole catalog as it was after a group.
-    pub async fn read(poller: &Poller, database: ObjectId, group: Group) -> SqlResult<Self> {
+    pub async fn read(
+        poller: &Poller,
+        (database, origin): (ObjectId, u32),
+        group: Group,
+    ) -> SqlResult<Self> {
         let mut rows = Vec::new();
         let mut take = |row| {
             rows.push(row);
             Ok(())
         };
         poller.rows(vec![catalog_span()], group.last(), &mut take).await?;
-        let whole =
-            Arc::new(decode_catalog(rows.iter().map(|row| (&row.key[..], &row.value[..])))?);
-        Ok(Self { catalog: catalog_of(&whole, database)?, whole, changed: Vec::new() })
+        let stored = decode_catalog(rows.iter().map(|row| (&row.key[..], &row.value[..])))?;
+        Self::of(stored, (database, origin))
     }
 
     /// The keys that a poll needs while this version holds.
@@ -252,15 +264,13 @@ async fn versions_in(
     }
     let mut versions: VecDeque<(Group, Version)> = VecDeque::new();
     for (group, writes) in writes {
-        let before = &versions.back().map_or(first, |(_, version)| version).whole;
+        let before = &versions.back().map_or(first, |(_, version)| version).stored;
         let rows = writes.iter().map(|((_, key), value)| (&key[..], value.as_deref()));
         // Only a whole read decides which definitions are damaged (rule D8).
         let is_sound = before.damaged().next().is_none();
-        let version = match is_sound.then(|| before.with_rows(rows).map(Arc::new)) {
-            Some(Ok(whole)) => {
-                Version { catalog: catalog_of(&whole, database)?, whole, changed: Vec::new() }
-            }
-            _ => Version::read(poller, database, group).await?,
+        let version = match is_sound.then(|| before.with_rows(rows)) {
+            Some(Ok(stored)) => Version::of(stored, (database, first.origin))?,
+            _ => Version::read(poller, (database, first.origin), group).await?,
         };
         let changed = BTreeSet::from_iter(writes.keys().filter_map(|(_, key)| object_in(key)));
         versions.push_back((group, Version { changed: changed.into_iter().collect(), ..version }));

@@ -191,7 +191,7 @@ async fn a_damaged_manifest_does_not_hide_the_other_backups() {
     from.ok(&format!("BACKUP INTO {url}")).await;
     let manifest = backups(&folder)[1].join("MANIFEST");
     let show = format!("SHOW BACKUPS FROM {url}");
-    // An older release left such a file on a full disk.
+    // A full disk may have left such a file.
     std::fs::write(&manifest, "").unwrap();
     let (rows, warnings) = restored(&url).await;
     assert!(rows == ["1", "2"] && warnings[0].contains("is skipped"), "{warnings:?}");

@@ -4,7 +4,7 @@ use super::*;
 
 impl Cluster {
     /// A moment that lies clearly between the statements before and after it.
-    async fn moment(&self) -> String {
+    pub(super) async fn moment(&self) -> String {
         self.physical.advance(Duration::from_millis(5));
         let now = self.ok("SELECT clock_timestamp()").await.remove(0);
         self.physical.advance(Duration::from_millis(5));
@@ -29,7 +29,7 @@ impl Cluster {
     }
 }
 
-fn later() -> Cluster {
+pub(super) fn later() -> Cluster {
     let later = cluster();
     later.physical.advance(Duration::from_secs(3600));
     later
@@ -80,27 +80,6 @@ async fn every_moment_of_a_migration_is_restored() {
         for cluster in [all, one] {
             cluster.ok("INSERT INTO t DEFAULT VALUES").await;
         }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_moment_before_the_upgrade_keeps_its_folded_names() {
-    use std::sync::atomic::Ordering;
-
-    let (from, (_folder, url)) = (cluster(), place());
-    let format = quorate_proto::Feature::Corrections.format();
-    from.node.format.store(format - 1, Ordering::Relaxed);
-    from.gateway.note_format_at_start(format - 1);
-    from.ok("CREATE TABLE Ärzte (Имя int PRIMARY KEY); INSERT INTO Ärzte VALUES (7)").await;
-    let moment = from.moment().await;
-    from.gateway.keep_folding_before_rise().await.unwrap();
-    from.node.format.store(format, Ordering::Relaxed);
-    from.gateway.schema.upgrade().await.unwrap();
-    from.ok(&format!("BACKUP INTO {url} WITH revision_history")).await;
-    for what in ["", "TABLE ärzte"] {
-        let to = later();
-        to.ok(&format!("RESTORE {what} FROM {url} AS OF SYSTEM TIME '{moment}'")).await;
-        assert_eq!(to.ok("SELECT Имя FROM Ärzte").await, ["7"], "{what}");
     }
 }
 

@@ -46,27 +46,6 @@ async fn types_conditions_and_sequences_come_back_with_their_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn default_privileges_that_a_backup_keeps_with_their_roles_come_back() {
-    let (from, (_folder, url)) = (cluster(), place());
-    let format = quorate_proto::Feature::DatabaseDefaults.format() - 1;
-    from.node.format.store(format, std::sync::atomic::Ordering::Relaxed);
-    from.ok("CREATE ROLE maker; CREATE ROLE reader; CREATE SCHEMA app AUTHORIZATION maker;
-        ALTER DEFAULT PRIVILEGES FOR ROLE maker GRANT SELECT ON TABLES TO reader;
-        ALTER DEFAULT PRIVILEGES FOR ROLE maker IN SCHEMA app GRANT INSERT ON TABLES TO reader")
-        .await;
-    from.ok(&format!("BACKUP INTO {url}")).await;
-    let granted = "SET ROLE maker; CREATE TABLE app.t (a int);
-        SELECT has_table_privilege('reader', 'app.t', what)
-        FROM unnest(ARRAY['SELECT', 'INSERT', 'DELETE']) what";
-    for (what, database) in [("", "quorate"), ("DATABASE quorate AS copy", "copy")] {
-        let to = cluster();
-        to.ok(&format!("RESTORE {what} FROM {url}")).await;
-        let found = to.run_in(database, granted).await;
-        assert_eq!(found.unwrap(), ["t", "t", "f"], "{what}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_row_expires_in_a_table_that_is_restored_beside_its_original() {
     let (here, (_folder, url)) = (cluster(), place());
     here.ok("CREATE TABLE t (until timestamptz) WITH (ttl_expiration_expression = 'until')").await;

@@ -23,18 +23,11 @@ use crate::types::rows::named_rows;
 use crate::types::{TypeDef, TypeKind};
 
 /// Whether the target has the type of a backup. An enum may have more labels.
-/// The texts of a domain from an earlier release
-/// cannot be compared with resolved ones, so only the names of its checks count.
 fn is_same_type(there: &TypeDef, wanted: &TypeDef) -> bool {
-    let without_texts = |def: &TypeDef| {
-        let TypeKind::Domain(domain) = &def.kind else { return None };
-        let checks: Vec<String> = domain.checks.iter().map(|check| check.name.clone()).collect();
-        Some((domain.ty, domain.nullable, domain.default.is_some(), checks))
-    };
     if let (TypeKind::Enum(there), TypeKind::Enum(wanted)) = (&there.kind, &wanted.kind) {
         return wanted.def().labels.iter().all(|label| there.def().labels.contains(label));
     }
-    there == wanted || !wanted.is_resolved() && without_texts(there) == without_texts(wanted)
+    there == wanted
 }
 
 /// The routine of a catalog beside which another one cannot exist.
@@ -51,9 +44,7 @@ fn is_same_routine(there: &RoutineDef, wanted: &RoutineDef) -> bool {
         parallel: Default::default(),
         ..def.properties.clone()
     };
-    // The upgrade may have converted the body that a backup of an earlier release has.
-    let mut bodies = there.written.iter().chain([&there.body]);
-    bodies.any(|body| body.trim() == wanted.body.trim())
+    there.body.trim() == wanted.body.trim()
         && (there.kind, there.language) == (wanted.kind, wanted.language)
         && (&there.arguments, &there.aggregate) == (&wanted.arguments, &wanted.aggregate)
         && effective(there) == effective(wanted)
