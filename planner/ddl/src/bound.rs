@@ -7,7 +7,6 @@ use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult};
 
-use crate::extensions::members::check_new_names;
 use crate::rights::{Needs, Origin, Requirement};
 use crate::statement::DdlOp;
 use crate::subjects::Subjects;
@@ -96,13 +95,6 @@ impl BoundDdl {
     ) -> SqlResult<CatalogChange> {
         let subjects = self.subjects.still_in(catalog)?;
         let mut change = self.op.apply_to(catalog, &subjects, system, ids, now)?;
-        // A superuser loads the dump of a database that had such a name before the extension did.
-        if matches!(self.op, DdlOp::Routine(_) | DdlOp::Type(_))
-            && !catalog.access().is_superuser(self.role)
-        {
-            check_new_names(catalog, &change, true)?;
-        }
-        change.mark_later_types(catalog, matches!(self.op, DdlOp::Type(_)))?;
         change.notices.extend(self.warnings.iter().cloned());
         Ok(change)
     }

@@ -1,11 +1,10 @@
 //! Definitions as a session sees them: with the schemas that its search path does not supply.
 
-use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use quorate_bind::SystemTables;
 use quorate_bind::resolve::Resolver;
-use quorate_bind::{SystemTables, is_moment};
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::names::objects::Objects;
 use quorate_catalog::schemas::PG_CATALOG;
@@ -14,7 +13,6 @@ use quorate_functions::resolve::postgres;
 use quorate_syntax::deparse::{self, Brackets, name};
 use quorate_syntax::objects::{self, Kind};
 use quorate_syntax::{tree, walk};
-use quorate_types::datetime::has_relative_word;
 use quorate_types::keywords::is_quoted;
 use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::text::{from_text, to_text};
@@ -55,17 +53,6 @@ fn dotted(parts: &[String]) -> String {
     parts.iter().map(|part| name(part)).collect::<Vec<_>>().join(".")
 }
 
-/// A stored default that can be printed without its column. Releases up to 0.13.0 stored a literal
-/// such as `'now'` without its type.
-pub fn typed_default(sql: &str, ty: PgType) -> Cow<'_, str> {
-    let is_bare = || tree::expression(sql).is_ok_and(|expr| matches!(expr, Expr::Value(_)));
-    let ty = ty.without_modifier();
-    match is_moment(sql, ty) && is_bare() {
-        true => format!("{sql}::{ty}").into(),
-        false => sql.into(),
-    }
-}
-
 pub(crate) fn columns(table: &TableDef, ids: impl IntoIterator<Item = ColumnId>) -> String {
     let names = ids.into_iter().filter_map(|id| table.column(id)).map(|column| name(&column.name));
     names.collect::<Vec<_>>().join(", ")
@@ -91,12 +78,8 @@ impl<'a> Shown<'a> {
         let catalog = self.catalog;
         let homes = catalog.extensions().filter_map(|def| catalog.name_of_home(def.home));
         if !homes.chain([PUBLIC]).all(|schema| self.searches(schema)) {
-            self.with_resolver(qualify);
+            qualify(Build::stored(catalog, &self.path.into(), self.system).resolver());
         }
-    }
-
-    pub(crate) fn with_resolver<T>(&self, work: impl FnOnce(Resolver<'_>) -> T) -> T {
-        work(Build::stored(self.catalog, &self.path.into(), self.system).resolver())
     }
 
     /// The extension whose function or type a stored name stands for.
@@ -187,20 +170,7 @@ impl<'a> Shown<'a> {
             }
         });
         let Some(all) = parsed else { return sql.to_owned() };
-        let printed = |mut expr: Expr| {
-            if has_relative_word(sql) {
-                // This role takes a value of any type and, unlike an index, one that can change.
-                let (table, role) = self.scope(Role::Expiry);
-                self.with_resolver(|of| of.moments_of_expression(&mut expr, table, &role));
-            }
-            self.printed(expr)
-        };
-        all.into_iter().map(printed).collect::<Vec<_>>().join(", ")
-    }
-
-    /// The stored default of a value of this type.
-    pub fn default(&self, sql: &str, ty: PgType) -> String {
-        self.expression(&typed_default(sql, ty))
+        all.into_iter().map(|expr| self.printed(expr)).collect::<Vec<_>>().join(", ")
     }
 
     /// A stored expression of an index, with the implicit casts that PostgreSQL shows. It is stored

@@ -54,7 +54,7 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (PgType::Simple(Simple::HalfVec(_)), PgType::Array(Element::Float4)) => Assignment,
         (PgType::Simple(Simple::Vector(_)), PgType::Array(Element::Float4)) => Implicit,
         (PgType::Simple(Simple::Citext), Text | Varchar(_)) => Implicit,
-        // Earlier releases had the names of cursors as texts.
+        // A stored routine may take a cursor's name as a text.
         (PgType::Simple(Simple::RefCursor), Text)
         | (Text | Varchar(_), PgType::Simple(Simple::RefCursor)) => Implicit,
         (Text | Varchar(_) | Char(_) | Bool, PgType::Simple(Simple::Citext)) => Assignment,

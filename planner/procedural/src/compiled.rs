@@ -153,7 +153,7 @@ impl Compiled {
     pub fn new(call: &RoutineCall, host: &dyn Host) -> SqlResult<Self> {
         let def = Arc::clone(&call.def);
         let catalog = host.context().catalog;
-        let body = def.spelled_body(catalog).into_owned();
+        let body = def.spelled_body().into_owned();
         let spelled = RoutineDef { body, ..RoutineDef::clone(&def) };
         let mut program = match def.language {
             Language::Sql => sql_body::compile(&spelled)?,

@@ -9,6 +9,7 @@ use quorate_catalog::store::impact::schema_changed;
 use quorate_commands::{Statement, StatementKind, parse};
 use quorate_rows::plan::Variants;
 use quorate_rows::{Execution, Rows};
+use quorate_syntax::capitals::with_quotes;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
@@ -99,7 +100,7 @@ impl Activation {
             };
             values.push(Value::new(value, ty.uncollated())?);
         }
-        let all = parse(&self.host.context().catalog.spelled(&text))?;
+        let all = parse(&with_quotes(&text))?;
         for statement in all.into_iter().filter(|one| one.kind != StatementKind::Empty) {
             outcome.count().await?;
             let (statement, arguments) = self.resolved(statement, &values).await?;

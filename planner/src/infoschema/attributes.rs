@@ -5,7 +5,6 @@ use quorate_catalog::roles::On;
 use quorate_catalog::roles::grants::grant_shown;
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ColumnId, IndexDef, ObjectId, TableDef};
 use quorate_ddl::indexes::shape::{Key, Shape};
-use quorate_ddl::print::typed_default;
 use quorate_syntax::names::column_name;
 use quorate_types::array::element_of;
 use quorate_types::{PgType, Simple};
@@ -205,8 +204,9 @@ pub(super) fn pg_attrdef(about: &About<'_>, out: &mut Relation) {
         for (place, (number, column)) in table.numbered_columns().enumerate() {
             if let Some(sql) = expression_of(about.catalog, column) {
                 let oid = default_oid(&table, place);
-                let sql = typed_default(sql, column.ty);
-                out.add(row! { oid: oid, adrelid: table.id.oid(), adnum: number, adbin: &*sql });
+                out.add(
+                    row! { oid: oid, adrelid: table.id.oid(), adnum: number, adbin: sql.as_str() },
+                );
             }
         }
     }

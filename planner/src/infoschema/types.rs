@@ -5,7 +5,6 @@ use quorate_catalog::names::objects::TypeName;
 use quorate_catalog::roles::On;
 use quorate_catalog::types::DomainDef;
 use quorate_catalog::{ColumnDef, ObjectId, TypeDef, TypeKind};
-use quorate_ddl::print::typed_default;
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::names::QualifiedName;
@@ -175,8 +174,7 @@ fn amend_domain(about: &About<'_>, out: &mut Relation, domain: &DomainDef) {
         _ => function(&format!("record_{of_users}")),
     };
     let is_array = domain.base.as_ref().map_or(element_of(domain.ty).is_some(), |of| of.is_array);
-    let default = domain.default.as_ref().map(|default| typed_default(&default.sql, domain.ty));
-    let default = default.as_deref();
+    let default = domain.default.as_ref().map(|default| default.sql.as_str());
     out.amend(row! {
         typtype: 'd',
         typinput: function("domain_in"),

@@ -23,7 +23,7 @@ use quorate_rows::plan::{Planning, Variants};
 use quorate_rows::statistics::Statistics;
 use quorate_rows::{Demands, Engine, Placement};
 use quorate_syntax::fingerprint::Literal;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
@@ -250,8 +250,14 @@ impl Planner {
         let settled = || {
             bodies::refuse_commands(op)?;
             let op = op.bind(&build)?;
+            match op.check_definition(&build) {
+                // A dump loads although it has what Quorate supports only in part.
+                Err(error)
+                    if !settings.checks_bodies
+                        && error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {}
+                checked => checked?,
+            }
             if settings.checks_bodies {
-                op.check_definition(&build)?;
                 bodies::check_body(&op, &build)?;
             }
             Ok(op)

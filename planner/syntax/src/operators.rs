@@ -105,13 +105,21 @@ pub fn is_operator(token: &Token) -> bool {
     }
 }
 
-/// Whether a token is a built-in prefix operator. Earlier releases read `a=~b` as `a = ~b`.
-fn is_prefix(token: &TokenWithSpan) -> bool {
+/// Whether a token is a built-in prefix operator.
+fn is_prefix(token: &Token) -> bool {
     use Token::{AtSign, DoubleExclamationMark, Minus, PGCubeRoot, PGSquareRoot, Plus, Tilde};
     matches!(
-        token.token,
+        token,
         Plus | Minus | Tilde | AtSign | PGSquareRoot | PGCubeRoot | DoubleExclamationMark
     )
+}
+
+/// The length of the first operator in a symbol that consists of one and of prefix operators, as
+/// `=~` does.
+pub fn before_prefix(symbol: &str) -> Option<usize> {
+    let pieces = Tokenizer::new(&PostgreSqlDialect {}, symbol).tokenize().ok()?;
+    let (first, rest) = pieces.split_first()?;
+    (!rest.is_empty() && rest.iter().all(is_prefix)).then(|| first.to_string().len())
 }
 
 /// Joins the pieces of operators that sqlparser takes for several, such as `===` and `<+>`.
@@ -119,7 +127,10 @@ fn joined(tokens: Vec<TokenWithSpan>, text: &str) -> Vec<TokenWithSpan> {
     let mut offsets = Offsets::of(text);
     let mut out = Vec::with_capacity(tokens.len());
     for run in tokens.chunk_by(|a, b| is_operator(&a.token) && is_operator(&b.token)) {
-        if run[1..].iter().all(is_prefix) {
+        // sqlparser prints `- ~a` without its blank.
+        if run[1..].iter().all(|piece| matches!(piece.token, Token::Plus | Token::Minus))
+            || run.iter().all(|piece| is_prefix(&piece.token))
+        {
             out.extend_from_slice(run);
             continue;
         }

@@ -1,5 +1,4 @@
-//! Spellings of values that earlier releases read and PostgreSQL refuses. Stored definitions may
-//! still have them.
+//! Spellings of values that PostgreSQL refuses, and that a stored text may have.
 
 use crate::clock_time::without_region;
 use crate::datetime::with_month_first;

@@ -169,7 +169,7 @@ impl Binder<'_> {
     }
 
     fn typed_literal(&mut self, text: &str, ty: PgType) -> SqlResult<Expr> {
-        let respelled = (!self.is_passing()).then(|| respelled(text, ty)).flatten();
+        let respelled = (!self.is_strict()).then(|| respelled(text, ty)).flatten();
         let text = respelled.as_deref().unwrap_or(text);
         let catalog = self.context.catalog;
         let oid = |oid: u32| Datum::Int(oid.into());

@@ -68,7 +68,7 @@ impl Binder<'_> {
         if common.origin != Origin::Explicit {
             return Ok(());
         }
-        // Earlier releases stored definitions that mix "C" and "POSIX".
+        // A stored definition may mix "C" and "POSIX".
         let is_tolerated = |rival: &CollationId| {
             self.reader.depth > 0 && rival.typed().or(common.collation.typed()).is_none()
         };

@@ -1,5 +1,5 @@
-//! Calls of a routine whose body the upgrade from release 0.1.0 has resolved. That release looked
-//! the body's names up along the caller's search path, and the author may have meant that.
+//! Calls of a routine whose body is resolved, although its author may have meant it to follow the
+//! caller's search path. Where the two differ, either could use a wrong table.
 
 use std::collections::BTreeSet;
 
@@ -61,8 +61,7 @@ impl Binder<'_> {
         let schema = catalog.name_by_id(other).map_or("", |name| name.schema());
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .with_detail(format!(
-                "The upgrade from release 0.1.0 has bound its names. This path finds one of them \
-                 in schema \"{schema}\"."
+                "An upgrade has bound its names. This path finds one in schema \"{schema}\"."
             ))
             .with_hint("Create it again with CREATE OR REPLACE, or give it SET search_path."))
     }

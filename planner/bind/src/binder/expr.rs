@@ -397,7 +397,7 @@ impl Binder<'_> {
                     "Explicitly cast to the desired type, for example ARRAY[]::integer[].",
                 ));
             };
-            if matches!(ty, PgType::Array(of) if of.is_vector()) && self.is_passing() {
+            if matches!(ty, PgType::Array(of) if of.is_vector()) && self.is_strict() {
                 let message = format!("array is not a valid {}", ty.typname());
                 return error(SqlState::DATATYPE_MISMATCH, message);
             }

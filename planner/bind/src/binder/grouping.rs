@@ -195,7 +195,7 @@ impl Binder<'_> {
         let mut calls = std::mem::take(&mut self.level().aggregates);
         let inputs = rel.defined();
         let dependent = self.dependent_columns(&keys, &sets);
-        let is_checked = self.is_passing();
+        let is_checked = self.is_strict();
         let direct = self.level().direct.iter().filter(|_| is_checked);
         let mut direct: Vec<Expr> = direct.map(|(_, value)| value.clone()).collect();
         let mut ungrouped = None;

@@ -123,7 +123,7 @@ impl Binder<'_> {
         {
             return None;
         }
-        let text = def.spelled_body(self.context.catalog);
+        let text = def.spelled_body();
         let mut tokens = checked_tokens(&text).ok()?;
         tokens::cut_names(&mut tokens);
         let [tokens] = &tokens::split(tokens)[..] else { return None };
@@ -137,7 +137,6 @@ impl Binder<'_> {
         };
         let mut binder =
             Binder::new(self.context, Purpose::default(), Vec::new()).with_variables(&inputs);
-        binder.has_earlier_case = self.has_earlier_case;
         binder.inlining = [&self.inlining[..], &[def.id]].concat();
         let body = binder.only_value(&tree).and_then(|value| binder.known(value).ok())?;
         let body =

@@ -25,7 +25,6 @@ impl Binder<'_> {
     /// The case rules of a collation.
     pub(super) fn case_rules(&self, collation: CollationId) -> CaseRules {
         match collation {
-            _ if self.has_earlier_case => CaseRules::Unicode,
             CollationId::Default => CaseRules::of_database(self.context.catalog.locale()),
             CollationId::Bytewise(bytewise) => bytewise.case_rules(),
             CollationId::Typed(text) => text.collation().case_rules(),

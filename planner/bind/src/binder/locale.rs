@@ -39,7 +39,7 @@ impl Binder<'_> {
     /// The element of an array that only expressions order by a collation. Indexes and the bounds
     /// of partitions order such an array by bytes.
     fn element_to_order(&self, ty: PgType, order: Option<Collated>) -> Option<PgType> {
-        let element = element_of(ty).filter(|_| !self.has_earlier_bodies())?;
+        let element = element_of(ty)?;
         let has_texts = match RowType::in_type(element) {
             Some(row) => self.has_texts(row),
             None => ty.ordered_by(order) == ty && element.ordered_by(order) != element,
@@ -48,7 +48,7 @@ impl Binder<'_> {
     }
 
     fn in_order(&mut self, value: Expr, collation: CollationId) -> SqlResult<Expr> {
-        // A dump or an earlier release may have defined an order that is not followed.
+        // A dump may have defined an order that is not followed.
         if let Some(named) =
             collation.typed().filter(|_| !self.purpose.fills && !self.reader.is_fixed)
         {
@@ -68,8 +68,7 @@ impl Binder<'_> {
             .ordered_by(order));
         };
         // The fields of a named type have the collations that it declares.
-        let is_written =
-            value.kind == Kind::Row && (row.is_anonymous() || self.has_earlier_bodies());
+        let is_written = value.kind == Kind::Row && row.is_anonymous();
         let written = is_written.then(|| value.args.clone());
         let field = |(place, ty)| Expr::new(Kind::Field(place), ty, vec![Expr::null(row.ty())]);
         let fields = written.unwrap_or_else(|| row.types().enumerate().map(field).collect());

@@ -188,8 +188,6 @@ pub struct Binder<'a> {
     locale: Option<Collated>,
     /// Whether a `COLLATE` has been bound.
     has_explicit_collation: bool,
-    /// Whether the expression has stored values from before collations had case rules.
-    has_earlier_case: bool,
     /// The format in which the values of a stored expression were computed.
     computed_in: u32,
     columns: Vec<ColumnInfo>,
@@ -273,7 +271,6 @@ impl<'a> Binder<'a> {
             columns: Vec::new(),
             locale: context.catalog.default_order(),
             has_explicit_collation: false,
-            has_earlier_case: false,
             computed_in: quorate_catalog::meanings::CURRENT,
             facts: Vec::new(),
             params: params.into_iter().map(|ty| ty.filter(|ty| *ty != PgType::Unknown)).collect(),

@@ -23,6 +23,7 @@ use sqlparser::ast;
 use super::access::{Access, Reader};
 use super::expr::name_parts;
 use super::items::{Attribute, Item, Stored, StoredRow};
+use super::stored::not_lifted;
 use super::versions;
 use super::{Binder, error};
 use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable, Table};
@@ -484,9 +485,12 @@ impl<'a> Binder<'a> {
         view: &ViewDef,
         access: usize,
     ) -> SqlResult<(Rel, Item, Vec<Col>)> {
-        let query = quorate_syntax::tree::query(&view.sql)?;
-        let (mut rel, mut item) =
-            self.as_stored(Some(view), |binder| binder.typed_query(&query))?.into_item();
+        let bound = quorate_syntax::tree::query(&view.sql)
+            .and_then(|query| self.as_stored(Some(view), |binder| binder.typed_query(&query)));
+        let (mut rel, mut item) = match bound {
+            Err(error) if view.uses.is_none() => return Err(not_lifted(&view.name, &error)),
+            bound => bound?.into_item(),
+        };
         for inner in &mut self.accesses[access + 1..] {
             inner.through.get_or_insert(access);
         }

@@ -235,8 +235,7 @@ impl Binder<'_> {
         let mut args = Vec::new();
         let shared = self.shared_collation(written.values());
         // As in PostgreSQL, a standard body has the collations with which it was defined.
-        let is_defined = def.has_standard_body() && !self.has_earlier_bodies();
-        let collation = if is_defined { CollationId::Default } else { shared };
+        let collation = if def.has_standard_body() { CollationId::Default } else { shared };
         let collated = |ty: PgType| ty.with_collated_texts(collation.typed());
         for (place, argument) in def.arguments.iter().enumerate() {
             let mut ty = collated(found.type_of(argument.ty, catalog)?);

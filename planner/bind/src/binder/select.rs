@@ -392,7 +392,7 @@ impl Binder<'_> {
         }
         if let Some(ast::Expr::Value(count)) = tied.as_deref().map(unnested)
             && count.value == ast::Value::Null
-            && self.is_passing()
+            && self.is_strict()
         {
             let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
             return error(SqlState::INVALID_ROW_COUNT_IN_LIMIT, message);

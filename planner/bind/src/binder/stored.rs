@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use quorate_catalog::expressions::texts::Role;
-use quorate_catalog::features::Feature;
 use quorate_catalog::meanings::CURRENT;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::{ColumnDef, ColumnId, IndexDef, IndexId, TableDef};
 use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 use quorate_syntax::tree::expression;
 use quorate_types::collation::CollationId;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use quorate_types::style;
 use sqlparser::ast;
 
 use super::Binder;
 use super::items::{At, Attribute, Item, Place};
 use super::notes::Notes;
-use crate::settings::{as_seen_with, fixed, may_have_differed, split};
+use crate::settings::{as_seen_with, fixed, split};
 use crate::tree::{Check, CheckKind, Col, ColumnInfo, Expr, Kind, RowShape};
 
 pub(super) const DEFAULT: &str = "DEFAULT expressions";
@@ -34,6 +34,14 @@ pub struct Definition<T> {
     pub has_moments: bool,
     /// The privileges to execute its functions.
     pub needs: Vec<Need>,
+}
+
+/// The error for a definition that could not be lifted, and whose text does not bind.
+pub(super) fn not_lifted(name: &QualifiedName, cause: &SqlError) -> SqlError {
+    let message = format!("a definition of {} could not be upgraded", name.sql());
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail(cause.message.clone())
+        .with_hint("Drop it, and create it again.")
 }
 
 impl Binder<'_> {
@@ -69,26 +77,16 @@ impl Binder<'_> {
     }
 
     /// Runs `bind` for an expression whose stored values were computed in a format. It keeps the
-    /// case rules of that format until the upgrade has reviewed it, so all nodes compute it alike.
+    /// results of that format until the upgrade has reviewed it, so all nodes compute it alike.
     pub(super) fn as_computed_in<T>(
         &mut self,
         format: u32,
         bind: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let is_earlier = !Feature::CaseRules.is_in(format);
-        let before = std::mem::replace(&mut self.has_earlier_case, is_earlier);
         let outer = std::mem::replace(&mut self.computed_in, format);
         let bound = bind(self);
         self.computed_in = outer;
-        self.has_earlier_case = before;
         bound
-    }
-
-    /// Whether standard bodies took the collation of their arguments when the values of this
-    /// expression were stored. That holds until the upgrade has reviewed it, like the earlier order
-    /// of arrays and cast rows.
-    pub(super) fn has_earlier_bodies(&self) -> bool {
-        self.reader.is_fixed && !Feature::Letters.is_in(self.computed_in)
     }
 
     /// The value of a column for which a statement gives none.
@@ -146,7 +144,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Whether an earlier release has computed other values for an index expression.
+    /// Whether an index expression had other results when its entries were computed.
     fn has_changed(&self, def: &TableDef, part: &ColumnDef) -> bool {
         let sql = part.generated.as_deref().unwrap_or_default();
         self.context.catalog.changed_since(part.computed_in, def, sql).is_some()
@@ -176,7 +174,6 @@ impl Binder<'_> {
         let access_count = self.accesses.len();
         for part in &def.computed {
             let bound = self.index_part(def, row, part).ok();
-            let bound = bound.filter(|value| def.resolved || !may_have_differed(value));
             let bound = bound.filter(|_| !self.has_changed(def, part));
             parts.extend(bound.map(|value| (part.id, as_seen_with(value, &style::current()))));
         }
@@ -197,6 +194,11 @@ impl Binder<'_> {
 
     /// All that is computed and checked for a row of a table.
     pub(super) fn row_shape(&mut self, def: &Arc<TableDef>) -> SqlResult<RowShape> {
+        let shape = self.bind_shape(def);
+        shape.map_err(|error| if def.resolved { error } else { not_lifted(&def.name, &error) })
+    }
+
+    fn bind_shape(&mut self, def: &Arc<TableDef>) -> SqlResult<RowShape> {
         let row = self.row_columns(def, def.name.local());
         let mut generated = Vec::new();
         let mut checks = Vec::new();

@@ -1,4 +1,5 @@
-//! Refusals of PostgreSQL's that earlier releases lacked. They spare the texts that are stored.
+//! Refusals of PostgreSQL's that only new texts meet. A stored text is bound leniently, so that a
+//! refusal never makes a table unreadable.
 
 use quorate_types::PgType;
 use quorate_types::array::{check_dimensions, element_of};
@@ -17,10 +18,14 @@ impl Binder<'_> {
         self
     }
 
-    /// Whether the text is such a statement's own. That excludes definitions, which a dump may
-    /// bring, and the bodies of routines.
-    pub(super) fn is_passing(&self) -> bool {
+    /// Whether the text is such a statement's own.
+    fn is_passing(&self) -> bool {
         self.is_for_client && self.reader.depth == 0 && !self.reader.is_stored
+    }
+
+    /// Whether the text is new: a client's statement, or a definition that is about to be stored.
+    pub(super) fn is_strict(&self) -> bool {
+        self.is_passing() || self.written_at_us.is_some() && !self.reader.is_resolved
     }
 
     /// Whether a value is a column that has no collation because its sources disagree.
@@ -35,7 +40,7 @@ impl Binder<'_> {
 
     /// Checks that a sort key has one collation.
     pub(super) fn check_key_collation(&self, key: &Expr) -> SqlResult<()> {
-        if !self.is_passing() {
+        if !self.is_strict() {
             return Ok(());
         }
         let derived = self.collation_of(key);
@@ -52,7 +57,7 @@ impl Binder<'_> {
 
     /// Checks that the `COLLATE` clauses of some arguments agree.
     pub(super) fn check_explicit_collations(&self, args: &[Expr]) -> SqlResult<()> {
-        if !self.has_explicit_collation || !self.is_passing() {
+        if !self.has_explicit_collation || !self.is_strict() {
             return Ok(());
         }
         let derived = self.common_collation(args);
@@ -73,7 +78,7 @@ impl Binder<'_> {
         let (place, derived) = match sides.each_ref().map(|side| self.is_collated(side)) {
             [true, false] => (0, first),
             [false, true] => (1, second),
-            _ => return self.is_passing().then(|| mismatch(first, second.collation)),
+            _ => return self.is_strict().then(|| mismatch(first, second.collation)),
         };
         // A stored column keeps the type that it has, and a language is a part of that.
         if self.is_passing() || first.collation.typed().or(second.collation.typed()).is_none() {
@@ -91,7 +96,7 @@ impl Binder<'_> {
         next: &Expr,
     ) -> SqlResult<()> {
         let [start, overall] = [first, next].map(|value| self.collation_of(value).collation);
-        if start == overall || !self.is_collated(next) || !self.is_passing() {
+        if start == overall || !self.is_collated(next) || !self.is_strict() {
             return Ok(());
         }
         let message = format!(
@@ -110,7 +115,7 @@ impl Binder<'_> {
             matches!(place.ty.plain(), PgType::Numeric(_) | PgType::Float4 | PgType::Float8)
         };
         match args {
-            _ if !self.is_passing() => Ok(()),
+            _ if !self.is_strict() => Ok(()),
             [value, ..] if element_of(value.ty).is_some() => check_dimensions(count),
             [value, places @ ..]
                 if value.ty == PgType::Jsonb

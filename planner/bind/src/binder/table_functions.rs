@@ -201,7 +201,7 @@ impl Binder<'_> {
         let value = self.column(call.column);
         let outputs = match RowType::in_type(value.ty) {
             Some(row) => {
-                if self.is_passing() {
+                if self.is_strict() {
                     check_defined(&row.def().fields, defined)?;
                 }
                 self.all_fields(value)?

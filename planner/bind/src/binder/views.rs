@@ -388,7 +388,7 @@ impl Binder<'_> {
 
     /// A value of a view's query in the type that the view's column has had from the start.
     pub(super) fn as_view_column(&mut self, value: Expr, column: &ColumnDef) -> SqlResult<Expr> {
-        // Releases before 0.1.0 stored no collation with the column.
+        // The column may be stored without its collation.
         let is_same = |ty: PgType| column.ty.without_modifier() == ty.without_modifier();
         match is_same(value.ty) || is_same(value.ty.uncollated()) {
             true => Ok(value),

@@ -37,7 +37,7 @@ impl Binder<'_> {
             let places =
                 names.iter().map(|name| place_of(name, outputs)).collect::<SqlResult<Vec<_>>>()?;
             let twice = (0..places.len()).find(|at| places[..*at].contains(&places[*at]));
-            if let Some(at) = twice.filter(|_| self.is_passing()) {
+            if let Some(at) = twice.filter(|_| self.is_strict()) {
                 let word = if kind == "cycle" { "cycle" } else { "search" };
                 let name = &outputs[places[at]].name;
                 let message = format!("{word} column \"{name}\" specified more than once");

@@ -93,7 +93,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Binds the text that is given. After a rename that is a stored one, which must not come to
-    /// mean a cast or a type that has been created since. An old release may have left it
+    /// mean a cast or a type that has been created since. One that could not be lifted is
     /// unresolved.
     fn given<T>(&self, bind: impl Fn(Binder<'a>) -> SqlResult<T>) -> SqlResult<T> {
         let stored = self.renamed.and_then(|_| bind(self.binder().without_path()).ok());

@@ -1,5 +1,5 @@
-//! Spells out the literals such as `'now'` that releases up to 0.13.0 have stored. They are read at
-//! each use, but a new definition would read them once. So they are shown as casts from text.
+//! Spells out the literals such as `'now'` that a stored text reads at each use. A new definition
+//! would read them once, so they become casts from text.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -90,14 +90,19 @@ impl Resolver<'_> {
         has_any
     }
 
-    /// Writes each literal such as `'now'` in a stored expression as a cast from text.
-    pub fn moments_of_expression(&self, expr: &mut Expr, table: Option<&TableDef>, role: &Role) {
-        if let Some((_, notes)) = self.later(|binder| binder.noted(expr, table, role)) {
-            self.spell_out(expr, notes);
-        }
+    /// Writes each literal such as `'now'` in a stored expression as a cast from text. Returns
+    /// whether it had any.
+    pub fn moments_of_expression(
+        &self,
+        expr: &mut Expr,
+        table: Option<&TableDef>,
+        role: &Role,
+    ) -> bool {
+        let noted = self.later(|binder| binder.noted(expr, table, role));
+        noted.is_some_and(|(_, notes)| self.spell_out(expr, notes))
     }
 
-    /// Does the same in a statement of a routine's stored body. Returns whether it had any.
+    /// Does the same in a statement of a routine's stored body.
     pub fn moments_of_statement(&self, def: &RoutineDef, statement: &mut ast::Statement) -> bool {
         let notes = self.notes_of_statement(def, statement);
         notes.is_some_and(|notes| self.spell_out(statement, notes))

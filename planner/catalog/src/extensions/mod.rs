@@ -83,10 +83,6 @@ pub static AVAILABLE: [Extension; 20] = [
     extension("tablefunc", "1.0", "functions that manipulate whole tables, including crosstab"),
 ];
 
-/// The extensions that came with [`Feature::SmallExtensions`](quorate_proto::Feature).
-pub(crate) const SMALL: [&str; 6] =
-    ["cube", "earthdistance", "fuzzystrmatch", "intarray", "moddatetime", "tablefunc"];
-
 /// The functions of extensions that the registry lacks, because they run statements or are
 /// triggers.
 pub const UNREGISTERED: [&str; 4] =
@@ -138,8 +134,8 @@ impl CatalogSnapshot {
         }
     }
 
-    /// The extensions that were created in the database. An older release leaves the record of one
-    /// when it drops its schema.
+    /// The extensions that were created in the database. A record whose schema is gone does not
+    /// count.
     pub fn extensions(&self) -> impl Iterator<Item = Created<'_>> {
         let all = self.listed().filter_map(|def| match def.body {
             Listed::Extension(home) => Some(Created { def, home }),
@@ -166,7 +162,8 @@ impl CatalogSnapshot {
         extension.filter(|_| self.qualifies(schema, extension))
     }
 
-    /// Whether a schema may qualify the objects of an extension. `public` always may.
+    /// Whether a schema may qualify the objects of an extension. `public` always may, since stored
+    /// texts name them so wherever the extension is.
     pub fn qualifies(&self, schema: &str, extension: Option<&str>) -> bool {
         extension.is_some_and(|name| schema == PUBLIC || schema == self.schema_of_extension(name))
     }

@@ -1,6 +1,5 @@
 //! Looks up the names of a command in a catalog, along the session's `search_path`.
 
-pub mod folding;
 pub mod generated;
 pub mod objects;
 pub(crate) mod precedence;
@@ -11,9 +10,11 @@ pub mod syntax;
 
 use std::sync::{Arc, LazyLock};
 
+use quorate_syntax::capitals::with_quotes;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 
+use crate::expressions::parts_of_name;
 use crate::schemas::SYSTEM_SCHEMAS;
 use crate::store::snapshot::CatalogSnapshot;
 
@@ -46,6 +47,16 @@ pub struct Names<'a> {
     path: &'a [String],
     /// The text is stored resolved, so the name of a user's type has its schema.
     is_resolved: bool,
+}
+
+impl CatalogSnapshot {
+    /// The parts of a name that a user has given as a text.
+    ///
+    /// # Errors
+    /// `42601`
+    pub fn parts_of_name(&self, text: &str) -> SqlResult<Vec<String>> {
+        parts_of_name(&with_quotes(text))
+    }
 }
 
 impl<'a> Names<'a> {

@@ -2,6 +2,7 @@
 //! their kin read and show them.
 
 use quorate_functions::text::strings::format_type;
+use quorate_syntax::capitals::with_quotes;
 use quorate_types::collation::Collation;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{QualifiedName, identifier_sql};
@@ -337,7 +338,7 @@ impl Objects<'_> {
         if let Some(oid) = object_ids::written_oid(text) {
             return Ok(oid);
         }
-        let text = &*self.catalog.spelled(text);
+        let text = &*with_quotes(text);
         let plain = || match <[String; 1]>::try_from(parts_of_name(text)?) {
             Ok([name]) => Ok(name),
             Err(_) => Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax")),

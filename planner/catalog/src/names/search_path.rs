@@ -104,12 +104,8 @@ impl SearchPath {
         if catalog.kept_schemas().next().is_none() && *self == *DEFAULT && is_open(PUBLIC) {
             return public_alone();
         }
-        let is_folded = |name: &str| {
-            !name.is_ascii() && !catalog.has_schema(name) && catalog.folds_all_letters()
-        };
         let names = self.0.iter().map(|name| match name.as_str() {
             USER => user.to_owned(),
-            name if is_folded(name) => name.to_lowercase(),
             name => name.to_owned(),
         });
         let mut there: Vec<String> = Vec::with_capacity(self.0.len());

@@ -1,5 +1,6 @@
 //! Names from their syntax trees.
 
+use quorate_syntax::capitals::with_quotes;
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::tokens::parser_error;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -38,7 +39,7 @@ pub fn user_type_name(name: &ObjectName, names: Names<'_>) -> Option<QualifiedNa
 pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<QualifiedName> {
     object_name(
         &Parser::new(&Postgres)
-            .try_with_sql(&names.spelled(text))
+            .try_with_sql(&with_quotes(text))
             .map_err(parser_error)?
             .parse_object_name(false)
             .map_err(parser_error)?,

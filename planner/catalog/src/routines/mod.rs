@@ -7,6 +7,9 @@ mod callees;
 pub mod lookup;
 pub mod syntax;
 
+use std::borrow::Cow;
+
+use quorate_syntax::capitals::with_quotes;
 use quorate_syntax::tokens::{split, text_of, tokenize};
 use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
@@ -126,8 +129,8 @@ pub enum BodyForm {
     Return,
     /// `BEGIN ATOMIC`. The statements are stored resolved.
     Atomic,
-    /// An earlier release has stored the body without its form, and the upgrade has resolved it. It
-    /// may have been a text, so it keeps no object from being dropped.
+    /// A resolved body whose written form is unknown. It may have been a text, so it keeps no
+    /// object from being dropped.
     Converted,
 }
 
@@ -203,11 +206,11 @@ pub struct RoutineDef {
     pub language: Language,
     /// The body.
     pub body: String,
-    /// `None` for other languages than SQL, and for a body that an earlier release has stored.
+    /// `None` for an aggregate, and for a body that has not been lifted yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub form: Option<BodyForm>,
     /// For a converted body: its earlier text, which is shown until a rename changes the body.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, alias = "resolved", skip_serializing_if = "Option::is_none")]
     pub written: Option<String>,
     /// The other clauses.
     pub properties: Properties,
@@ -269,6 +272,11 @@ impl RoutineDef {
     /// Whether the upgrade has yet to decide the form of the body.
     pub fn lacks_form(&self) -> bool {
         self.form.is_none() && self.aggregate.is_none()
+    }
+
+    /// The body for the parser. A resolved one has its quotes already.
+    pub fn spelled_body(&self) -> Cow<'_, str> {
+        if self.has_resolved_body() { Cow::Borrowed(&self.body) } else { with_quotes(&self.body) }
     }
 
     /// Whether the routine is a trigger function.

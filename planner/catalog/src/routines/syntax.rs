@@ -1,5 +1,6 @@
 //! Reads the name of a routine, with its arguments and their types.
 
+use quorate_syntax::capitals::with_quotes;
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::tokens::{is_word, syntax_error, tokenize};
 use quorate_types::PgType;
@@ -41,7 +42,7 @@ pub fn name(r: &mut Reader<'_>, kind: Option<RoutineKind>) -> SqlResult<RoutineN
 /// # Errors
 /// `42601`, `3F000`
 pub fn routine_named(text: &str, names: Names<'_>) -> SqlResult<RoutineName> {
-    let text = &*names.spelled(text);
+    let text = &*with_quotes(text);
     let tokens = tokenize(text)?;
     let mut r = Reader::new(&tokens, text);
     let mut routine = name(&mut r, None)?;

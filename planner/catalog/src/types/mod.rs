@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::ObjectId;
 use crate::names::Names;
+use crate::names::precedence::is_built_in_type;
 use crate::tables::columns::{CheckDef, DefaultExpr, DomainUse};
 
 /// A type that a user made.
@@ -28,7 +29,7 @@ pub struct TypeDef {
     pub name: QualifiedName,
     /// The kind of type, with its definition.
     pub kind: TypeKind,
-    /// A built-in type had the name first, so the search path decides between the two.
+    /// A built-in type had the name first. The lift qualifies the name of a type that had it first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub yields_name: bool,
 }
@@ -128,7 +129,7 @@ pub fn array_oid(id: ObjectId) -> u32 {
 impl TypeDef {
     /// A type of any kind.
     pub fn new(id: ObjectId, name: QualifiedName, kind: TypeKind) -> Self {
-        Self { id, name, kind, yields_name: false }
+        Self { id, yields_name: is_built_in_type(name.local()), name, kind }
     }
 
     /// A composite type with the fields of an anonymous one.

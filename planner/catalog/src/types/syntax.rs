@@ -1,5 +1,6 @@
 //! Types from their syntax trees.
 
+use quorate_syntax::capitals::with_quotes;
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::tokens::parser_error;
@@ -130,7 +131,7 @@ pub fn qualified_user_type(text: &str, names: Names<'_>) -> Option<String> {
 /// # Errors
 /// `42704` if there is none.
 pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
-    let text = &*names.spelled(text);
+    let text = &*with_quotes(text);
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
     let written = parser.parse_data_type().map_err(parser_error)?;
     let written = with_brackets(&written, names).unwrap_or(written);

@@ -155,7 +155,6 @@ fn check_drop(
         }
         _ if is_recorded => Ok(None),
         Some(_) => Ok(Some(stays())),
-        // Earlier releases did not record the extensions that were created.
         None if name == cron::NAME && !if_exists => Err(missing(name)),
         None if name == PLPGSQL || !if_exists && Extension::named(name).is_some() => {
             Ok(Some(stays()))

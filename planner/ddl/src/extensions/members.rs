@@ -3,12 +3,10 @@
 
 use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row};
 use quorate_catalog::extensions::cron;
-use quorate_catalog::meanings::added::is_added_since;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, TypeDef};
-use quorate_proto::MIXED_FORMAT_MIN;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::uses;
@@ -37,12 +35,7 @@ fn refuse(extension: &str, error: SqlError) -> SqlResult<()> {
 }
 
 /// Checks that no member of an extension has the name that a change gives to a routine or a type.
-/// `added` chooses the members that release 0.1.0 lacked, or else the others.
-pub(crate) fn check_new_names(
-    catalog: &CatalogSnapshot,
-    change: &CatalogChange,
-    added: bool,
-) -> SqlResult<()> {
+pub(crate) fn check_new_names(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<()> {
     for write in &change.writes {
         let (name, twin) = match codec::definition_in(write)? {
             Some(Definition::Routine(def))
@@ -58,7 +51,6 @@ pub(crate) fn check_new_names(
             _ => continue,
         };
         if let Some((extension, error)) = twin
-            && is_added_since(MIXED_FORMAT_MIN, name.local()) == added
             && catalog.schema_of_extension(extension) == name.schema()
             && (catalog.extension(extension).is_some()
                 || uses::all(catalog).contains_key(extension))

@@ -6,7 +6,7 @@ use quorate_catalog::names::reader::Reader;
 use quorate_catalog::names::syntax::written;
 use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
 use quorate_catalog::routines::{self, RoutineKind};
-use quorate_syntax::operators::is_operator;
+use quorate_syntax::operators::{before_prefix, is_operator};
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
@@ -38,8 +38,11 @@ fn symbol(r: &mut Reader<'_>) -> SqlResult<QualifiedName> {
     let token = r.peek().filter(|next| is_operator(&next.token) && next.token != Token::RArrow);
     let token = &token.ok_or_else(|| r.error())?.token;
     r.advance();
-    // No expression could name these.
-    if *token == Token::DoubleEq || r.peek().is_some_and(|next| is_operator(&next.token)) {
+    // These would be taken for built-in operators.
+    if *token == Token::DoubleEq
+        || before_prefix(&token.to_string()).is_some()
+        || r.peek().is_some_and(|next| is_operator(&next.token))
+    {
         let next = r.peek().map(|next| &next.token).filter(|next| is_operator(next));
         let symbol = format!("{token}{}", next.map(Token::to_string).unwrap_or_default());
         return Err(SqlError::unsupported(format_args!("an operator with the symbol {symbol}"))

@@ -9,11 +9,9 @@ use quorate_catalog::routines::{
 use quorate_syntax::deparse::{self, name};
 use quorate_syntax::names::folded;
 use quorate_syntax::offsets::byte_at;
-use quorate_syntax::print::{ToSql, literal};
+use quorate_syntax::print::literal;
 use quorate_syntax::tokens::tokenize;
 use quorate_syntax::{tree, walk};
-use quorate_types::PgType;
-use quorate_types::datetime::has_relative_word;
 use sqlparser::ast::{Expr, SelectItem, SetExpr, Statement, Value};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -53,16 +51,7 @@ fn returned(statement: &Statement) -> Option<&Expr> {
 }
 
 impl Shown<'_> {
-    /// A statement with its literals such as `'now'` as casts from text; `None` if it has none.
-    fn with_moments(&self, def: &RoutineDef, sql: &str) -> Option<String> {
-        let mut statement = has_relative_word(sql).then(|| tree::query_or_write(sql).ok())??;
-        let has_any = self.with_resolver(|of| of.moments_of_statement(def, &mut statement));
-        has_any.then(|| statement.to_sql())
-    }
-
     fn localized(&self, def: &RoutineDef, sql: &str) -> Option<Statement> {
-        let spelled = self.with_moments(def, sql);
-        let sql = spelled.as_deref().unwrap_or(sql);
         let mut statement =
             tree::query_or_write(sql).ok().filter(|statement| !tree::writes(statement))?;
         self.with_operators(|resolver| resolver.operators_of_statement(def, &mut statement));
@@ -94,7 +83,7 @@ impl Shown<'_> {
             Some(Statement::Query(query)) => {
                 deparse::query(&query, self.brackets).trim_start().to_owned()
             }
-            _ => self.without_overloads(self.with_moments(def, sql).as_deref().unwrap_or(sql)),
+            _ => self.without_overloads(sql),
         };
         def.statements().into_iter().map(shown).collect()
     }
@@ -122,8 +111,7 @@ impl Shown<'_> {
 
     /// `pg_get_function_arg_default`
     pub fn argument_default(&self, argument: &Argument) -> Option<String> {
-        let ty = argument.ty.values(self.catalog).ok().flatten().unwrap_or(PgType::Unknown);
-        Some(self.default(argument.default.as_ref()?, ty))
+        Some(self.expression(argument.default.as_ref()?))
     }
 
     fn argument(&self, def: &RoutineDef, argument: &Argument, with_default: bool) -> String {

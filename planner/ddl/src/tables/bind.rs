@@ -434,7 +434,7 @@ pub(crate) fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     }
     for id in &change.tables {
         if let Some(table) = written_table(&change, *id)? {
-            // A definition of an earlier release that has lost its meaning blocks no other change.
+            // A stored definition that has lost its meaning blocks no other change.
             let before = build.catalog.table_by_id(*id);
             if before.is_none_or(|before| build.plain().table(before).is_ok()) {
                 check_generated(build, &table)?;

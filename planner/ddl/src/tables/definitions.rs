@@ -1,4 +1,4 @@
-//! Definitions that are refused, and that earlier releases have stored. Dumps may have them.
+//! Definitions that PostgreSQL refuses, or that Quorate supports only in part.
 
 use std::ops::ControlFlow;
 
@@ -37,7 +37,7 @@ fn check_not_record(ty: PgType, what: &str) -> SqlResult<()> {
 }
 
 impl DdlOp {
-    /// Checks what a bound statement defines, unless it is part of a dump.
+    /// Checks what a bound statement defines.
     ///
     /// # Errors
     /// Those of PostgreSQL, and `0A000`.

@@ -70,6 +70,9 @@ pub(crate) fn alter(
 }
 
 fn rename(def: &mut TypeDef, name: QualifiedName) {
+    if def.name.local() != name.local() {
+        *def = TypeDef::new(def.id, name.clone(), def.kind.clone());
+    }
     def.name.clone_from(&name);
     match &mut def.kind {
         TypeKind::Enum(enum_type) => {

@@ -557,7 +557,6 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
         {
             Int8
         }
-        (l, r) if was_text(l) && r.is_string() || l.is_string() && was_text(r) => Text,
         (Date, Timestamp) | (Timestamp, Date) => Timestamp,
         (Date | Timestamp, TimestampTz) | (TimestampTz, Date | Timestamp) => TimestampTz,
         (PgType::Time, PgType::Interval) | (PgType::Interval, PgType::Time) => PgType::Interval,
@@ -583,8 +582,7 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
     })
 }
 
-/// Whether release 0.1.0 gave values of this type as texts. They are still taken for texts where
-/// nothing else fits.
+/// Whether a stored text may take a value of this type for a text, where nothing else fits.
 pub fn was_text(ty: PgType) -> bool {
     matches!(ty, PgType::Simple(Simple::Reg(_) | Simple::AclItem | Simple::RefCursor))
 }

@@ -77,7 +77,7 @@ fn add_defined(
         is_nullable: column.nullable,
     };
     add(about, out, table, &attribute);
-    let shown = |sql: &String| about.shown().default(sql, column.ty);
+    let shown = |sql: &String| about.shown().expression(sql);
     out.amend(row! {
         column_default: default_of(about.catalog, column).map(shown),
         is_generated: if column.generated.is_some() { "ALWAYS" } else { "NEVER" },
@@ -129,8 +129,7 @@ pub(in crate::infoschema) fn columns(about: &About<'_>, out: &mut Relation) {
 pub(in crate::infoschema) fn domains(about: &About<'_>, out: &mut Relation) {
     for def in about.types() {
         let Some(domain) = base_of(def) else { continue };
-        let default =
-            domain.default.as_ref().map(|default| about.shown().default(&default.sql, domain.ty));
+        let default = domain.default.as_ref().map(|default| about.shown().expression(&default.sql));
         out.add(named!(about, "domain", &def.name));
         out.amend(row! { domain_default: default, dtd_identifier: 1 });
         amend_type(about, out, base_type(domain));

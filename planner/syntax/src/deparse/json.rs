@@ -47,7 +47,7 @@ fn variables(object: &Expr) -> Option<Vec<(&str, &Expr)>> {
     Some(all)
 }
 
-/// The construct for a column of `JSON_TABLE` in a view of an earlier release, with its flags.
+/// The construct for a column of `JSON_TABLE` whose stored text names none, with its flags.
 fn of_column(ty: Option<&DataType>) -> (&'static str, i64) {
     match ty {
         Some(ty) if is_named(ty, &["json", "jsonb"]) || ty.to_string().ends_with(']') => {

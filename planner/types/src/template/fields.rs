@@ -45,7 +45,6 @@ pub(super) struct Fields {
     hour: i64,
     afternoon: i64,
     has_twelve_hours: bool,
-    has_half_of_day: bool,
     minute: i64,
     second: i64,
     second_of_day: i64,
@@ -103,8 +102,7 @@ impl Fields {
 
     pub(super) fn set(&mut self, field: Field<'_>, value: i64) -> SqlResult<()> {
         let name = field.name;
-        self.has_twelve_hours |= matches!(name, "HH" | "HH12");
-        self.has_half_of_day |= matches!(name, "AM" | "PM" | "A.M." | "P.M.");
+        self.has_twelve_hours |= matches!(name, "HH" | "HH12" | "AM" | "PM" | "A.M." | "P.M.");
         self.precision = name.strip_prefix("FF").and_then(|n| n.parse().ok()).or(self.precision);
         let (slot, part) = match name {
             "Q" => (&mut 0, &mut self.has_date),
@@ -174,6 +172,9 @@ impl Fields {
         date.1 = if self.month == 0 { date.1 } else { self.month };
         date.2 = if day == 0 { date.2 } else { day };
         if day_of_year != 0 && (date.1 <= 1 || date.2 <= 1) {
+            if date.0 == 0 && self.before_christ == 0 {
+                return Err(bad_format("cannot calculate day of year without year information"));
+            }
             let first =
                 if has_weeks { first_monday(date.0) } else { days_from_civil(date.0, 1, 1) };
             let found = civil_from_days(first + day_of_year - 1);
@@ -197,7 +198,7 @@ impl Fields {
         if self.has_twelve_hours && !(1..=12).contains(&hour) {
             return Err(bad_format(format!("hour \"{hour}\" is invalid for the 12-hour clock")));
         }
-        if (self.has_twelve_hours || self.has_half_of_day) && (0..=12).contains(&hour) {
+        if self.has_twelve_hours {
             hour = hour % 12 + self.afternoon * 12;
         }
         let fraction = self.millis + self.micros;

@@ -113,18 +113,17 @@ mod tests {
         r#"(th)?[ "\\é-]?){0,5}"#
     );
 
-    /// Release 0.1.0 reads these texts, although PostgreSQL refuses them.
     #[test]
-    fn what_earlier_releases_read_is_still_read() {
-        let local = |text, template| read(text, template, Strictness::Lenient)?.local();
-        for (text, template, expected) in [
-            ("2024 13:00 PM", "YYYY HH24:MI AM", "2024-01-01 13:00"),
-            ("2024 00:30 AM", "YYYY HH24:MI AM", "2024-01-01 00:30"),
-            ("2024 1 5", "YYYY MMDD", "2024-01-05"),
-            ("2024 Feb", "YYYY MONTH", "2024-02-01"),
-            ("032", "DDD", "0001-02-01 BC"),
+    fn what_postgresql_refuses_is_refused() {
+        for (text, template) in [
+            ("2024 13:00 PM", "YYYY HH24:MI AM"),
+            ("2024 00:30 AM", "YYYY HH24:MI AM"),
+            ("2024 1 5", "YYYY MMDD"),
+            ("2024 Feb", "YYYY MONTH"),
+            ("032", "DDD"),
         ] {
-            assert_eq!(local(text, template), crate::datetime::parse_timestamp(expected, false));
+            let error = read(text, template, Strictness::Lenient).unwrap_err();
+            assert_eq!(error.sqlstate.code(), "22007", "{text}");
         }
     }
 

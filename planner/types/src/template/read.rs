@@ -124,7 +124,7 @@ impl Reader<'_> {
         let sign = usize::from(self.rest.starts_with(['+', '-']));
         let digits = self.rest[sign..].bytes().take_while(u8::is_ascii_digit).count();
         let length = if is_fixed { width.min(sign + digits) } else { sign + digits };
-        if length == sign {
+        if length == sign || is_fixed && length < width {
             return Err(self.invalid(field, width));
         }
         let (number, rest) = self.rest.split_at(length);
@@ -161,7 +161,7 @@ impl Reader<'_> {
             "A.M." | "P.M." => self.word(field, (0..).zip(["a.m.", "p.m."]))?,
             "AD" | "BC" => self.word(field, (0..).zip(["ad", "bc"]))?,
             "A.D." | "B.C." => self.word(field, (0..).zip(["a.d.", "b.c."]))?,
-            "MONTH" => self.word(field, months.clone().chain(months.map(short)))?,
+            "MONTH" => self.word(field, months)?,
             "MON" => self.word(field, months.map(short))?,
             "DAY" => self.word(field, (1..).zip(DAYS))?,
             "DY" => self.word(field, (1..).zip(DAYS).map(short))?,
