@@ -5,6 +5,7 @@ pub mod events;
 mod features;
 pub mod hearsay;
 pub mod placement;
+mod releases;
 pub mod roll_call;
 mod sizes;
 mod splits;

@@ -8,6 +8,7 @@ mod garbage;
 mod implicit;
 mod ingestion;
 mod listed;
+mod new_functions;
 mod privileges;
 mod sequences;
 mod statistics;
