@@ -12,7 +12,7 @@ pub use quorate_catalog::expressions::WITH_SETTINGS;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::with_settings_parts;
 use quorate_catalog::routines;
-use quorate_functions::registry::Volatility;
+use quorate_functions::registry::{Function, Reads, Volatility};
 use quorate_functions::session::SessionValue;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -212,45 +212,39 @@ fn of_cast(from: PgType, to: PgType) -> Settings {
     all
 }
 
-fn of_call(name: &str, is_stable: bool, args: &[Expr], result: PgType) -> Settings {
-    let is_json = matches!(result, PgType::Json | PgType::Jsonb);
-    let mut all = Settings::new();
-    if is_json {
-        all.extend(args.iter().flat_map(|arg| of_json(arg.ty)));
+/// The settings by which a function makes text or JSON of its arguments.
+fn of_output(is_stable: bool, args: &[Expr], result: PgType) -> Settings {
+    let types = args.iter().map(|arg| arg.ty);
+    if matches!(result, PgType::Json | PgType::Jsonb) {
+        types.flat_map(of_json).collect()
     } else if quorate_functions::cast::is_text(result) || result == PgType::Simple(Simple::Xml) {
-        all.extend(args.iter().flat_map(|arg| of_text(arg.ty)));
-        let has_format = name == "to_char";
-        all.retain(|read| {
-            *read == Setting::TimeZone && is_stable
-                || !has_format && (is_stable || !read.is_recorded())
-        });
+        types.flat_map(of_text).filter(|read| is_stable || !read.is_recorded()).collect()
+    } else {
+        Settings::new()
     }
-    // PostgreSQL calls `age` immutable, but it counts the days of the session's zone.
-    let lacks_config =
-        name.starts_with("json") && name.ends_with("_to_tsvector") && args.len() == 2;
-    if !is_stable && name != "age" && !lacks_config {
-        return all;
-    }
-    let is_epoch = args.first().is_some_and(|unit| unit.as_arg().text() == Some("epoch"));
-    let ignores_zone = match name {
-        "pg_sub" => args.iter().all(|arg| is_zoned(arg.ty)),
-        "extract" | "date_part" => is_epoch,
-        "date_trunc" => args.len() == 3,
-        "make_timestamptz" => args.len() == 7,
-        _ => false,
+}
+
+fn of_call(function: &Function, args: &[Expr], result: PgType) -> Settings {
+    let is_stable = function.volatility == Volatility::Stable;
+    let zone_if = |condition: bool| {
+        let has_zone = condition && (is_zoned(result) || args.iter().any(|arg| is_zoned(arg.ty)));
+        Settings::from_iter(has_zone.then_some(Setting::TimeZone))
     };
-    let has_zone = is_zoned(result) || args.iter().any(|arg| is_zoned(arg.ty));
-    if has_zone && !ignores_zone || name.ends_with("_tz") {
-        all.insert(Setting::TimeZone);
+    match function.reads {
+        Reads::ByTypes => {
+            of_output(is_stable, args, result).into_iter().chain(zone_if(is_stable)).collect()
+        }
+        Reads::Cast => of_cast(args[0].ty, result),
+        Reads::Nothing => Settings::new(),
+        Reads::Zone => [Setting::TimeZone].into(),
+        Reads::ZoneIfZoned => zone_if(true),
+        Reads::ZoneIfMixed => zone_if(!args.iter().all(|arg| is_zoned(arg.ty))),
+        Reads::ZoneUnlessEpoch => {
+            zone_if(args.first().is_none_or(|unit| unit.as_arg().text() != Some("epoch")))
+        }
+        Reads::SearchConfig => [Setting::TextSearchConfig].into(),
+        Reads::Thresholds => [Setting::SimilarityThresholds].into(),
     }
-    let of_search = ["tsvector", "tsquery", "pg_ts_", "ts_headline", "ts_config"];
-    if of_search.iter().any(|part| name.contains(part)) {
-        all.insert(Setting::TextSearchConfig);
-    }
-    if name.contains("similar") || name == "show_limit" {
-        all.insert(Setting::SimilarityThresholds);
-    }
-    all
 }
 
 /// The settings on which the value of an expression may depend.
@@ -259,13 +253,7 @@ pub fn read_by(expr: &Expr) -> Settings {
     let mut all = match &expr.kind {
         Kind::Settings(_) => return Settings::new(),
         Kind::Cast { .. } => of_cast(expr.args[0].ty, expr.ty),
-        Kind::Call(function) | Kind::Variadic(function) => match function.0.name {
-            // These functions are casts.
-            "pg_cast" | "pg_assign" | "date" | "text" | "timestamptz" | "bpchar" | "name" => {
-                of_cast(expr.args[0].ty, expr.ty)
-            }
-            name => of_call(name, function.0.volatility == Volatility::Stable, &expr.args, expr.ty),
-        },
+        Kind::Call(function) | Kind::Variadic(function) => of_call(function.0, &expr.args, expr.ty),
         _ => Settings::new(),
     };
     all.extend(expr.args.iter().flat_map(read_by));
@@ -279,7 +267,7 @@ pub(crate) fn recorded(expr: &Expr, role: &Role, style: &FormatSettings) -> Sett
         // Unlike an index, it may read the local time, also in a routine.
         let is_stable = expr.volatility() != routines::Volatility::Immutable;
         all.extend(is_stable.then_some(Setting::TimeZone));
-        // Nodes of releases before 0.14.0 can run only an expiry that states no setting.
+        // A node of format 45 can run only an expiry that states no setting.
         all.retain(|setting| setting.shown(style) != setting.shown(&FormatSettings::default()));
     }
     all.retain(|setting| setting.is_recorded());
@@ -390,39 +378,22 @@ impl ReadSettings {
         match op {
             Op::Aggregate { calls, .. } => {
                 for (_, call) in calls {
-                    self.add(of_call(call.name, false, &call.args, call.ty));
+                    self.add(of_output(false, &call.args, call.ty));
                 }
             }
             Op::Window(_, calls) => {
                 for (_, call) in calls {
-                    self.add(of_call(call.function.name(), false, &call.args, call.ty));
+                    self.add(of_output(false, &call.args, call.ty));
                 }
             }
             Op::Sets(calls, _) => {
                 for call in calls {
                     let Some(function) = call.function else { continue };
-                    let is_stable = function.0.volatility == Volatility::Stable;
-                    self.add(of_call(function.0.name, is_stable, &call.args, PgType::Unknown));
+                    self.add(of_call(function.0, &call.args, PgType::Unknown));
                 }
             }
             _ => {}
         }
-    }
-}
-
-/// Whether an earlier release may have given an expression another value. Those releases used each
-/// session's settings, and their results for inexact numbers, `citext` and others were corrected.
-#[recursive::recursive]
-pub fn may_have_differed(expr: &Expr) -> bool {
-    use PgType::{Bool, Enum, Json, Jsonb, Text, Uuid, Varchar};
-    let ty = element_of(expr.ty).unwrap_or(expr.ty);
-    let is_plain = ty.is_integer()
-        || matches!(ty, Bool | Text | Varchar(_) | Uuid | Json | Jsonb | Enum(_))
-        || matches!(ty, PgType::Simple(Simple::TsVector | Simple::RegConfig));
-    match (&expr.kind, expr.args.as_slice()) {
-        (Kind::Settings(_), _) => true,
-        (Kind::IsNull, [value]) if value.as_column().is_some() => false,
-        _ => !is_plain || expr.args.iter().any(may_have_differed),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The scalar functions and operators of SQL, on single values.
 //!
-//! * [`registry`]: one record for each function, with signature, code, strictness and volatility.
+//! * [`registry`]: one record for each function, with all that the other crates know of it.
 //! * [`resolve`]: which record a call means, by PostgreSQL's rules; [`cast`]: conversions.
 //! * [`call`]: what the code of a function receives.
 //! * [`session`], [`advisory`], [`inquiries`]: what the executor computes; [`fixed`]: constants.

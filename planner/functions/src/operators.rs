@@ -14,7 +14,11 @@ use crate::registry::Registry;
 use crate::resolve;
 
 pub(crate) fn define(all: &mut Registry) {
-    all.rule(["pg_add|pg_sub stable", "pg_mul|pg_div|pg_mod"], resolve::of_operator, arithmetic);
+    all.rule(
+        ["pg_add|pg_sub stable reads=zone_if_mixed", "pg_mul|pg_div|pg_mod"],
+        resolve::of_operator,
+        arithmetic,
+    );
     all.add(
         [
             "mod(int2, int2) int2",
@@ -34,16 +38,16 @@ pub(crate) fn define(all: &mut Registry) {
         PgType::Simple(_) => crate::search::concat(call, v),
         _ => concat(call, v),
     });
-    all.rule("pg_cast stable", resolve::of_operator, |call, v| {
+    all.rule("pg_cast stable reads=cast", resolve::of_operator, |call, v| {
         convert(&v[0], call.types[0], call.ret, true)
     });
-    all.rule("pg_assign stable", resolve::of_operator, |call, v| {
+    all.rule("pg_assign stable reads=cast", resolve::of_operator, |call, v| {
         convert(&v[0], call.types[0], call.ret, false)
     });
     all.rule(
         [
             "bool|bytea|float4|float8|int2|int4|int8|oid|uuid",
-            "bpchar|date|name|text|timestamptz stable",
+            "bpchar|date|name|text|timestamptz stable reads=cast",
         ],
         resolve::of_any_types,
         |call, v| convert(&v[0], call.types[0], call.ret, true),

@@ -1,13 +1,20 @@
 //! The registry: every scalar function and operator, with one record for each way to call it.
 //!
 //! Each file of this crate has a `define` that adds its functions. A definition is written as
-//! `name(type, …) type`, with `|` between several names, and may end with `stable`, `volatile` and
-//! `nonstrict`. Without them a function is immutable and strict.
+//! `name(type, …) type`, with `|` between several names. These words may follow:
+//!
+//! * `stable`, `volatile` and `nonstrict`. Without them a function is immutable and strict.
+//! * `reads=…`: which settings decide its result, if its types do not tell ([`Reads`]).
+//! * `pushdown`: the filter of a scan may have it evaluated on the node that has the rows.
+//! * `since=0.16.0`: the release that added it. Every new function needs this.
+//!
+//! The names and defaults of arguments are those of the function's row in `pg_proc`.
 //!
 //! A call that no record fits is refused: with `0A000` if PostgreSQL has the function
 //! ([`crate::resolve::postgres`]), otherwise with `42883`.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::LazyLock;
 
 use quorate_types::PgType;
@@ -30,6 +37,56 @@ pub struct Function {
     pub is_strict: bool,
     /// When equal arguments give equal results.
     pub volatility: Volatility,
+    /// The settings that decide the result.
+    pub reads: Reads,
+    /// Whether a scan may send a call to other nodes, which have no session.
+    pub is_pushed_down: bool,
+    /// The release that added it; `None` if every release that can be in a cluster has it.
+    pub since: Option<Release>,
+}
+
+/// The version of a release: major, minor and patch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Release(pub [u32; 3]);
+
+impl Release {
+    /// The release of a version such as `0.16.0`.
+    pub fn parse(version: &str) -> Option<Self> {
+        let numbers: Vec<u32> =
+            version.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
+        numbers.try_into().ok().map(Self)
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [major, minor, patch] = self.0;
+        write!(out, "{major}.{minor}.{patch}")
+    }
+}
+
+/// The settings that decide the result of a function.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reads {
+    /// Those by which it makes text or JSON of its arguments. A stable function also reads the time
+    /// zone if one of its types has a zone.
+    ByTypes,
+    /// `reads=cast`: those of the cast from its argument to its result.
+    Cast,
+    /// `reads=nothing`
+    Nothing,
+    /// `reads=zone`: the time zone, whatever its types.
+    Zone,
+    /// `reads=zone_if_zoned`: only the time zone, if one of its types has a zone.
+    ZoneIfZoned,
+    /// `reads=zone_if_mixed`: the same, unless all its arguments have one.
+    ZoneIfMixed,
+    /// `reads=zone_unless_epoch`: the same, unless the first argument is `'epoch'`.
+    ZoneUnlessEpoch,
+    /// `reads=search_config`: `default_text_search_config`.
+    SearchConfig,
+    /// `reads=thresholds`: those of `pg_trgm`.
+    Thresholds,
 }
 
 /// The types of a function.
@@ -168,13 +225,28 @@ impl Registry {
         let (args, rest) = rest.split_once(')').unwrap_or(("", rest));
         let mut words = rest.split_whitespace();
         let ret = if rule.is_none() { words.next() } else { None };
-        let (mut is_strict, mut volatility) =
-            (!matches!(code, Code::Constant(_)), Volatility::Immutable);
+        let mut is_strict = !matches!(code, Code::Constant(_));
+        let mut volatility = Volatility::Immutable;
+        let mut reads = Reads::ByTypes;
+        let mut is_pushed_down = false;
+        let mut since = None;
         for word in words {
             match word {
                 "nonstrict" => is_strict = false,
                 "stable" => volatility = Volatility::Stable,
                 "volatile" => volatility = Volatility::Volatile,
+                "reads=cast" => reads = Reads::Cast,
+                "reads=nothing" => reads = Reads::Nothing,
+                "reads=zone" => reads = Reads::Zone,
+                "reads=zone_if_zoned" => reads = Reads::ZoneIfZoned,
+                "reads=zone_if_mixed" => reads = Reads::ZoneIfMixed,
+                "reads=zone_unless_epoch" => reads = Reads::ZoneUnlessEpoch,
+                "reads=search_config" => reads = Reads::SearchConfig,
+                "reads=thresholds" => reads = Reads::Thresholds,
+                "pushdown" => is_pushed_down = true,
+                _ if let Some(release) = word.strip_prefix("since=").and_then(Release::parse) => {
+                    since = Some(release);
+                }
                 _ => unreachable!("{word} has no meaning in {definition}"),
             }
         }
@@ -192,7 +264,16 @@ impl Registry {
             // The registry lives as long as the process.
             let known = self.0.get_key_value(name).map(|(name, _)| *name);
             let name = known.unwrap_or_else(|| name.to_owned().leak());
-            let function = Function { name, signature, code: code.clone(), is_strict, volatility };
+            let function = Function {
+                name,
+                signature,
+                code: code.clone(),
+                is_strict,
+                volatility,
+                reads,
+                is_pushed_down,
+                since,
+            };
             self.0.entry(name).or_default().push(function);
         }
     }
@@ -205,6 +286,22 @@ impl Registry {
     /// The records of a name, as SQL or a plan writes it.
     pub fn named(&self, name: &str) -> &[Function] {
         self.0.get(crate::names::sql_name(name)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The records that a call of a name may mean, those of a set-returning function included.
+    fn called(&self, name: &str) -> impl Iterator<Item = &Function> + use<'_> {
+        let as_array = self.named(&format!("{}{name}", crate::names::ROWS_OF));
+        self.named(name).iter().chain(as_array)
+    }
+
+    /// The first release that has all records of a name; `None` if every release has them.
+    pub fn since(&self, name: &str) -> Option<Release> {
+        self.called(name).filter_map(|function| function.since).max()
+    }
+
+    /// Whether a release has added the name itself. Calls that had a meaning before keep it.
+    pub fn is_added(&self, name: &str) -> bool {
+        self.called(name).map(|function| function.since).min().flatten().is_some()
     }
 
     /// The fixed signatures of a name.

@@ -34,6 +34,7 @@ pub mod abbreviations;
 pub mod allocator;
 pub mod array;
 pub mod binary;
+pub mod built_in;
 pub mod cell;
 pub mod clock_time;
 pub mod collation;
@@ -320,7 +321,7 @@ impl PgType {
         if oid == 1042 {
             return Some(PgType::Char(None));
         }
-        // What `citext` and its array had before format 12.
+        // Stored values may have these oids for `citext` and its array.
         let oid = if matches!(oid, 9_900 | 9_901) { oid + 6_000 } else { oid };
         let array = || Element::by_array_oid(oid).map(PgType::Array);
         let known = NAMES.iter().map(|(_, ty)| *ty).find(|ty| ty.oid() == oid);

@@ -1,6 +1,6 @@
-//! An upgrade changes no stored meaning unnoticed. `tests/meanings` has the built-in names of each
-//! format's release, and digests of its results, orders, routing and keys. A file lists only what
-//! the earlier ones lack.
+//! An upgrade changes no stored meaning unnoticed. `tests/meanings` has digests of the results,
+//! orders, routing and keys of each format's releases, and the built-in names up to 0.13.1. A file
+//! lists only what the earlier ones lack. The results of a new function go into the newest file.
 //!
 //! `UPDATE_GOLDENFILES=1` adds what is missing to the file of the program that `QUORATE_BIN` names.
 
@@ -11,12 +11,14 @@ use std::sync::LazyLock;
 
 use bytes::BufMut as _;
 use quorate_calls::{Form, Values, forms, types};
-use quorate_planner::catalog::meanings::added::added_with;
-use quorate_planner::catalog::meanings::{CHANGES, CURRENT, changed_word};
+use quorate_planner::catalog::meanings::CURRENT;
 use quorate_planner::catalog::sharding::{Buckets, ShardGroup};
+use quorate_planner::functions::REGISTRY;
+use quorate_planner::functions::registry::Release;
 use quorate_planner::types::text::from_text;
 use quorate_planner::types::{PgType, Simple, keyenc};
-use quorate_proto::{Feature, MIXED_FORMAT_MIN, NEWEST_FORMAT};
+use quorate_planner::upgrade::meanings::{all_changes, changed_word};
+use quorate_proto::{Feature, NEWEST_FORMAT, OLDEST_FORMAT};
 use quorate_tests::cluster::{self, Demo};
 use quorate_tests::wire::{Mode, Reply, Url, WireClient, message, put_cstr};
 use quorate_tests::{permit, root};
@@ -209,7 +211,7 @@ fn recorded() -> BTreeMap<u32, BTreeMap<String, String>> {
         let lines = text.lines().map(|line| line.split_once('\t').unwrap_or((line, "")));
         Some((format, lines.map(|(subject, digest)| (subject.into(), digest.into())).collect()))
     };
-    (MIXED_FORMAT_MIN..=NEWEST_FORMAT).filter_map(read).collect()
+    (OLDEST_FORMAT..=NEWEST_FORMAT).filter_map(read).collect()
 }
 
 fn format_of_program() -> u32 {
@@ -223,12 +225,9 @@ fn record(format: u32, found: &BTreeMap<String, Results>) {
     let mut files = recorded();
     let mut lines = files.remove(&format).unwrap_or_default();
     let earlier = |subject: &str| files.range(..format).rev().find_map(|(_, of)| of.get(subject));
-    let names = quorate_calls::names().into_iter();
-    let names = names.filter(|name| added_with(name).is_none_or(|feature| feature.is_in(format)));
-    let names = names.map(|name| (format!("{NAME}{name}"), String::new()));
     let answers = found.iter().filter(|(_, results)| answered(results) != 0);
     let answers = answers.map(|(subject, of)| (subject.clone(), digest(of, answered(of))));
-    for (subject, digest) in names.chain(answers) {
+    for (subject, digest) in answers {
         if earlier(&subject) != Some(&digest) {
             lines.entry(subject).or_insert(digest);
         }
@@ -293,20 +292,23 @@ async fn results_orders_routing_and_keys_are_those_of_every_release_or_are_liste
 }
 
 #[test]
-fn a_built_in_name_stays_and_a_new_one_is_listed_with_its_format() {
+fn a_built_in_name_stays_and_a_new_one_has_its_release() {
     let names = quorate_calls::names();
-    let mut known = BTreeSet::new();
-    for (format, lines) in recorded() {
-        known.extend(lines.keys().filter_map(|line| line.strip_prefix(NAME).map(String::from)));
-        let lost = Vec::from_iter(known.iter().filter(|name| !names.contains(name.as_str())));
-        assert!(lost.is_empty(), "format {format} has {lost:?}");
-        let is_listed = |name: &str| added_with(name).is_some_and(|added| !added.is_in(format));
-        let new = names.iter().filter(|name| !known.contains(**name) && !is_listed(name));
-        let new = Vec::from_iter(new);
-        assert!(new.is_empty(), "list these in meanings::added, after format {format}: {new:?}");
-    }
-    let newest = names.iter().filter_map(|name| added_with(name)).map(|added| added.format());
-    let newest = newest.chain(CHANGES.iter().map(|change| change.format)).max();
+    let lines = recorded().into_values().flat_map(BTreeMap::into_keys);
+    let known =
+        BTreeSet::from_iter(lines.filter_map(|line| Some(line.strip_prefix(NAME)?.to_owned())));
+    let lost = Vec::from_iter(known.iter().filter(|name| !names.contains(name.as_str())));
+    assert!(lost.is_empty(), "these are gone: {lost:?}");
+    let wrong = names.iter().filter(|name| known.contains(**name) == REGISTRY.is_added(name));
+    let wrong = Vec::from_iter(wrong);
+    assert!(wrong.is_empty(), "exactly the names after 0.13.1 need `since=`: {wrong:?}");
+    let newest = REGISTRY.all().filter_map(|function| function.since).max();
+    assert!(newest <= Release::parse(env!("CARGO_PKG_VERSION")), "raise the version");
+}
+
+#[test]
+fn a_changed_result_has_a_format() {
+    let newest = all_changes().map(|change| change.format).max();
     assert!(newest <= Some(CURRENT), "raise meanings::NEWEST");
     assert!(file_of(NEWEST_FORMAT).exists(), "`make fix` records the newest format");
 }
@@ -314,7 +316,7 @@ fn a_built_in_name_stays_and_a_new_one_is_listed_with_its_format() {
 #[test]
 fn the_changelog_names_every_change() {
     let changelog = include_str!("../../../docs/changelog.md");
-    for word in CHANGES.iter().flat_map(|change| change.words) {
+    for word in all_changes().flat_map(|change| change.words) {
         assert!(changelog.contains(&format!("`{word}`")), "{word}");
     }
 }

@@ -27,22 +27,6 @@ type Physical = Arc<dyn PhysicalExpr>;
 
 const KEY: &str = "pg_key";
 
-/// The functions beside operators that travel. Every release must have them.
-const NAMES: [&str; 12] = [
-    "abs",
-    "date_part",
-    "date_trunc",
-    "extract",
-    "left",
-    "length",
-    "lower",
-    "right",
-    "strpos",
-    "substr",
-    "substring",
-    "upper",
-];
-
 /// A filter of as many conditions as can travel, over these columns, and the other conditions.
 pub(super) fn travelling(
     conditions: &[Expr],
@@ -201,7 +185,8 @@ impl Encoder<'_> {
             &Vec::from_iter(types.iter().map(|ty| Arg { ty: *ty, literal: None })),
         )
         .ok()?;
-        let is_common = (NAMES.contains(&name) || !operator_symbol(name).is_empty())
+        let is_common = (function.is_pushed_down || !operator_symbol(name).is_empty())
+            && function.since.is_none()
             && std::ptr::eq(REGISTRY.find(name, &types)?, function);
         let has_director = |arg: &Expr| {
             let bytes = arg.as_const().and_then(|value| value.bytes().ok());

@@ -206,7 +206,7 @@ impl Binder<'_> {
             parts.flat_map(Expr::columns).map(|col| self.facts[col.index()].level).max()
         };
         let level = innermost(&mut order.iter().map(|key| &key.expr).chain(&filter));
-        if level.is_some() && innermost(&mut direct.iter()) > level && self.is_passing() {
+        if level.is_some() && innermost(&mut direct.iter()) > level && self.is_strict() {
             let message = "outer-level aggregate cannot contain a lower-level variable in its \
                 direct arguments";
             return error(SqlState::GROUPING_ERROR, message);

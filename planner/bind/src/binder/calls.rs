@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
+use quorate_catalog::built_in::{PG_PROC, Row};
 use quorate_catalog::names::is_temporary;
+use quorate_catalog::routines::lookup::marked_overload;
 use quorate_functions::call::Arg;
 use quorate_functions::operators::{OperatorFunction, operator_of_function};
 use quorate_functions::registry::{Code, REGISTRY, Signature};
@@ -35,26 +37,8 @@ use crate::tree::{CompareOp, Expr, Function, Kind, SetCall, SubqueryKind, Window
 
 const ANCESTORS: &str = "pg_partition_ancestors";
 
-/// Functions whose arguments have names, and whether one that is left out is 0.
-const PARAMETERS: &[(&str, &[&str], bool)] = &[
-    ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"], true),
-    ("make_date", &["year", "month", "day"], false),
-    ("make_time", &["hour", "min", "sec"], false),
-    ("make_timestamp", &["year", "month", "mday", "hour", "min", "sec"], false),
-    ("make_timestamptz", &["year", "month", "mday", "hour", "min", "sec", "timezone"], false),
-    ("jsonb_set", &["jsonb_in", "path", "replacement", "create_if_missing"], false),
-    (
-        "jsonb_set_lax",
-        &["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"],
-        false,
-    ),
-    ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"], false),
-    ("jsonb_path_query", &["target", "path", "vars", "silent"], false),
-    ("jsonb_path_query_array", &["target", "path", "vars", "silent"], false),
-    ("jsonb_path_query_first", &["target", "path", "vars", "silent"], false),
-    ("jsonb_path_exists", &["target", "path", "vars", "silent"], false),
-    ("jsonb_path_match", &["target", "path", "vars", "silent"], false),
-];
+/// The one function whose record takes all its optional arguments.
+const MAKE_INTERVAL: &str = "make_interval";
 
 /// Functions that are operators of `jsonb`. Some drivers cannot send a `?`.
 const OPERATORS: [(&str, &str); 8] = [
@@ -142,11 +126,14 @@ pub fn has_function(name: &str) -> bool {
 }
 
 impl Binder<'_> {
-    /// The name of a function in the registry.
+    /// The name of a function in the registry. The stored name of a user's routine is never one.
     pub(super) fn function_name(&self, name: &ast::ObjectName) -> SqlResult<String> {
         let parts = name_parts(name);
         match parts.as_slice() {
             [name] => Ok(name.clone()),
+            [_, schema, name] if marked_overload(&parts).is_some() => {
+                Ok(format!("{schema}.{name}"))
+            }
             [.., schema, name] if schema == "pg_catalog" => Ok(name.clone()),
             [.., schema, name] if schema == PUBLIC && !postgres::knows(name) => Ok(name.clone()),
             [.., schema, name]
@@ -365,7 +352,9 @@ impl Binder<'_> {
             // `name(row)` is another way to write `(row).name`.
             (_, [row])
                 if quorate_types::RowType::in_type(row.ty).is_some()
-                    && (REGISTRY.named(name).is_empty() || PgType::by_name(name).is_some())
+                    && (REGISTRY.named(name).is_empty()
+                        || REGISTRY.is_added(name)
+                        || PgType::by_name(name).is_some())
                     && let Ok(value) = super::expr::field(row.clone(), name) =>
             {
                 Ok(value)
@@ -485,7 +474,7 @@ impl Binder<'_> {
                 let args = args.into_iter().map(plain).collect::<SqlResult<_>>()?;
                 return self.resolve(name, args);
             }
-            Err(error) if args.iter().any(|arg| resolve::was_text(arg.ty)) => {
+            Err(error) if !self.is_strict() && args.iter().any(|arg| resolve::was_text(arg.ty)) => {
                 let as_text = |arg: Expr| match resolve::was_text(arg.ty) {
                     true => self.convert(arg, PgType::Text, false),
                     false => Ok(arg),
@@ -764,21 +753,23 @@ pub(super) fn fixed(function: &str, written: Arguments) -> SqlResult<Vec<Expr>> 
     in_order(function, written.positional, written.named)
 }
 
-/// Puts named arguments in their places after the positional ones.
+/// Puts named arguments in their places after the positional ones, and defaults in the gaps.
 fn in_order(
     function: &str,
     positional: Vec<Expr>,
     named: Vec<(String, Expr)>,
 ) -> SqlResult<Vec<Expr>> {
-    let known = PARAMETERS.iter().find(|(name, ..)| *name == function);
-    let (names, has_zeros) = known.map_or((&[][..], false), |(_, names, zeros)| (*names, *zeros));
-    if named.is_empty() && !has_zeros {
+    let takes_all = function == MAKE_INTERVAL;
+    if named.is_empty() && !takes_all {
         return Ok(positional);
     }
     let undefined = || {
         let message = format!("function {function} does not exist with these arguments");
         SqlError::new(SqlState::UNDEFINED_FUNCTION, message).about(Mention::Function, function)
     };
+    let inputs = |row: &Row| row.number::<usize>("pronargs");
+    let row = PG_PROC.named(function).max_by_key(inputs).ok_or_else(undefined)?;
+    let names = Vec::from_iter(row.list("proargnames").take(inputs(&row)));
     let mut places: Vec<Option<Expr>> = positional.into_iter().map(Some).collect();
     places.resize(places.len().max(names.len()), None);
     for (name, value) in named {
@@ -787,13 +778,12 @@ fn in_order(
             return Err(undefined());
         }
     }
-    while !has_zeros && places.pop_if(|last| last.is_none()).is_some() {}
-    let filled = |(place, value): (usize, Option<Expr>)| match value {
-        Some(value) => Ok(value),
-        None if has_zeros => Ok(Expr::int(0)),
-        None if names[place] == "vars" => Ok(unknown("{}")),
-        None if names[place] == "create_if_missing" => Ok(Expr::boolean(true)),
-        None => Err(undefined()),
+    while !takes_all && places.pop_if(|last| last.is_none()).is_some() {}
+    // Each default is a constant, such as `true` or `'{}'::jsonb`.
+    let default = |place: usize| {
+        let sql = row.cell("proargdefaults")?.rsplit(", ").nth(inputs(&row) - place - 1)?;
+        Some(unknown(sql.split('\'').nth(1).unwrap_or(sql)))
     };
-    places.into_iter().enumerate().map(filled).collect()
+    let filled = |(place, value): (usize, Option<Expr>)| value.or_else(|| default(place));
+    places.into_iter().enumerate().map(filled).collect::<Option<_>>().ok_or_else(undefined)
 }

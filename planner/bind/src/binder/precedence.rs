@@ -107,16 +107,18 @@ impl Contest<'_> {
         self.domains.iter().any(Option::is_some) && given.eq(parameters.iter().copied())
     }
 
-    /// The types that the function of the registry takes for the arguments.
+    /// The types that the function of the registry takes for the arguments. One that a release has
+    /// added does not count, so that it takes over no call of a routine.
     fn registered(&self) -> Option<Vec<PgType>> {
         let first = REGISTRY.named(self.name).first()?;
         let args = Vec::from_iter(self.written.values().map(Expr::as_arg));
-        resolve::function(first.name, &args).ok().map(|found| found.args)
+        let types = resolve::function(first.name, &args).ok()?.args;
+        REGISTRY.find(self.name, &types)?.since.is_none().then_some(types)
     }
 
     fn is_implemented(&self) -> bool {
         match REGISTRY.named(self.name).is_empty() || !self.written.named.is_empty() {
-            true => has_function(self.name),
+            true => has_function(self.name) && !REGISTRY.is_added(self.name),
             false => self.registered().is_some(),
         }
     }

@@ -1,6 +1,7 @@
 //! The constructors of users' ranges and multiranges, which have the names of their types.
 
 use quorate_catalog::user_type_name;
+use quorate_functions::REGISTRY;
 use quorate_functions::ranges::CONSTRUCTOR;
 use quorate_functions::resolve::undefined_function;
 use quorate_types::PgType;
@@ -15,7 +16,8 @@ use crate::tree::Expr;
 impl Binder<'_> {
     /// The type that a call constructs. A stored text names it with its schema.
     pub(super) fn constructed_type(&self, name: &str, written: &ast::ObjectName) -> Option<PgType> {
-        if written.0.len() == 1 && (self.reader.is_resolved || has_function(name)) {
+        let is_built_in = || has_function(name) && !REGISTRY.is_added(name);
+        if written.0.len() == 1 && (self.reader.is_resolved || is_built_in()) {
             return None;
         }
         Some(self.context.catalog.range_type(&user_type_name(written, self.names())?)?.ty())

@@ -2,10 +2,8 @@
 //! functions, operators, casts, operator classes and the system tables themselves. Those that need
 //! a type which Quorate lacks are left out. The objects of extensions have oids of ours.
 
-mod table;
-
+pub use quorate_types::built_in::*;
 use quorate_types::{PgType, Simple};
-pub use table::*;
 
 use crate::schemas::{FIXED, PG_CATALOG};
 use crate::store::snapshot::CatalogSnapshot;
@@ -13,18 +11,16 @@ use crate::store::snapshot::CatalogSnapshot;
 /// The collation of strings that name none.
 pub const DEFAULT_COLLATION: u32 = 100;
 
-impl Row {
-    /// The schema of an object that belongs to no extension.
-    fn fixed_schema(self) -> &'static str {
-        let schema = FIXED.iter().find(|(oid, _)| Some(*oid) == self.namespace());
-        schema.filter(|_| self.extension().is_none()).map_or(PG_CATALOG, |(_, name)| name)
-    }
+/// The schema of an object that belongs to no extension.
+fn fixed_schema(row: Row) -> &'static str {
+    let schema = FIXED.iter().find(|(oid, _)| Some(*oid) == row.namespace());
+    schema.filter(|_| row.extension().is_none()).map_or(PG_CATALOG, |(_, name)| name)
 }
 
 impl CatalogSnapshot {
     /// The schema that the name of a built-in object is written with.
     pub fn schema_of(&self, row: Row) -> &str {
-        row.extension().map_or(row.fixed_schema(), |name| self.schema_of_extension(name))
+        row.extension().map_or(fixed_schema(row), |name| self.schema_of_extension(name))
     }
 }
 
@@ -39,7 +35,7 @@ pub fn catalog_first(mut rows: Vec<Row>) -> Vec<Row> {
 /// A system table or view. That of an extension counts as being in `pg_catalog`.
 pub fn relation(schema: &str, name: &str) -> Option<Row> {
     let is_system = crate::schemas::SYSTEM_SCHEMAS.contains(&schema);
-    is_system.then(|| PG_CLASS.named(name).find(|row| row.fixed_schema() == schema)).flatten()
+    is_system.then(|| PG_CLASS.named(name).find(|row| fixed_schema(*row) == schema)).flatten()
 }
 
 /// The oid of a system table or view.
@@ -49,7 +45,7 @@ pub fn relation_oid(schema: &str, name: &str) -> Option<u32> {
 
 /// A type by its name in `pg_type`. That of an extension counts as being in `pg_catalog`.
 pub fn type_named(schema: &str, name: &str) -> Option<Row> {
-    PG_TYPE.named(name).find(|row| row.fixed_schema() == schema)
+    PG_TYPE.named(name).find(|row| fixed_schema(*row) == schema)
 }
 
 /// The oid of an access method; 0 if there is none of this name.

@@ -18,7 +18,7 @@ pub(crate) fn define(all: &mut Registry) {
         ["", ", jsonb", ", jsonb, bool"].iter().flat_map(|more| [(more, ""), (more, "_tz")])
     {
         let rest = format!("{tz}(jsonb, jsonpath{more})");
-        let flag = if tz.is_empty() { "" } else { " stable" };
+        let flag = if tz.is_empty() { "" } else { " stable reads=zone" };
         all.add(format!("jsonb_path_exists{tz}|jsonb_path_match{rest} bool{flag}"), search);
         all.add(
             format!("jsonb_path_query_array{tz}|jsonb_path_query_first{rest} jsonb{flag}"),

@@ -30,7 +30,7 @@ macro_rules! float_function {
 }
 
 pub(crate) fn define(all: &mut Registry) {
-    all.rule("abs", resolve::of_operator, abs);
+    all.rule("abs pushdown", resolve::of_operator, abs);
     let ceil: Evaluator = |call, v| whole(call, v, f64::ceil, |n| n.whole(true));
     all.rule("ceil|ceiling", resolve::of_operator, ceil);
     all.add(["ceil|ceiling(float8) float8", "ceil|ceiling(numeric) numeric"], ceil);
@@ -70,6 +70,7 @@ pub(crate) fn define(all: &mut Registry) {
 fn define_arithmetic(all: &mut Registry) {
     all.add(["sqrt(float8) float8", "sqrt(numeric) numeric"], sqrt);
     all.add("cbrt(float8) float8", float_function!(f64::cbrt));
+    all.add("dlog10(float8) float8 since=0.16.0", |call, v| logarithm(call, v, f64::log10));
     all.add(
         [
             "exp|ln|log|log10(float8) float8",

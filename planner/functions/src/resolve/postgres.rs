@@ -1,54 +1,63 @@
 //! Functions and operators of PostgreSQL 15, to distinguish those that Quorate lacks from those
 //! that do not exist.
-//!
-//! `postgres.txt` has a line for each name in `pg_catalog`, taken from PostgreSQL's own catalog:
-//! the name, then the types of its arguments for each way to call it. `()` takes none, `…` before a
-//! type any number of it, `*` stands for aggregates and window functions.
 
-use std::collections::HashMap;
-use std::sync::LazyLock;
-
+use quorate_types::built_in::{PG_OPERATOR, PG_PROC, PG_TYPE, Row, Table};
 use quorate_types::error::SqlError;
 use quorate_types::simple::procedure;
 use quorate_types::{PgType, Simple};
 
+use crate::REGISTRY;
 use crate::call::Arg;
 use crate::cast::{Context, allowed};
-
-static CALLS: LazyLock<HashMap<&'static str, &'static str>> = LazyLock::new(|| {
-    include_str!("postgres.txt").lines().filter_map(|line| line.split_once(' ')).collect()
-});
 
 /// What the grammar of PostgreSQL has and sqlparser takes for calls.
 const GRAMMAR: &[&str] = &["array", "grouping", "rollup", "treat", "xmlconcat", "xmlelement"];
 
+/// The rows of a name that belong to no extension.
+fn rows(table: &'static Table, name: &str) -> impl Iterator<Item = Row> + use<> {
+    table.named(name).filter(|row| row.extension().is_none())
+}
+
 /// Whether PostgreSQL has a function or operator of this name.
 pub fn knows(name: &str) -> bool {
-    CALLS.contains_key(name) || GRAMMAR.contains(&name) || procedure::exists(name)
+    procedure::exists(name) || GRAMMAR.contains(&name) || rows(&PG_OPERATOR, name).next().is_some()
 }
 
 /// Whether PostgreSQL has one of this name that takes such arguments.
 pub fn has(name: &str, args: &[Arg]) -> bool {
-    let calls = CALLS.get(name).copied();
-    let calls = calls.unwrap_or_else(|| if knows(name) { "*" } else { "" });
-    calls.split(' ').any(|call| takes(call, args))
+    let operates = |row: Row| {
+        let operands = ["oprleft", "oprright"].map(|side| row.number::<u32>(side));
+        let types = Vec::from_iter(operands.into_iter().filter(|oid| *oid != 0).map(type_name));
+        types.len() == args.len() && args.iter().zip(types).all(|(arg, ty)| fits(arg.ty, ty))
+    };
+    let has_no_row = rows(&PG_PROC, name).next().is_none()
+        && (procedure::exists(name) || GRAMMAR.contains(&name));
+    has_no_row
+        || rows(&PG_PROC, name).any(|row| takes(row, args))
+        || rows(&PG_OPERATOR, name).any(operates)
 }
 
-fn takes(call: &str, args: &[Arg]) -> bool {
-    match call {
-        "" => return false,
-        "*" => return true,
-        "()" => return args.is_empty(),
-        _ => {}
+fn type_name(oid: u32) -> &'static str {
+    PG_TYPE.get(oid).map_or("", |row| row.text("typname"))
+}
+
+/// Whether a function takes the arguments. An aggregate or a window function takes any.
+fn takes(function: Row, args: &[Arg]) -> bool {
+    let mut types = function.oids("proargtypes");
+    let required = types.len().saturating_sub(function.number("pronargdefaults"));
+    let element: u32 = function.number("provariadic");
+    if element != 0 && args.len() >= types.len() {
+        types.pop();
+        types.resize(args.len(), element);
     }
-    let types: Vec<&str> = call.split(',').collect();
-    let (types, more) = match types.split_last() {
-        Some((last, before)) if last.starts_with("...") => (before, Some(&last[3..])),
-        _ => (types.as_slice(), None),
+    // The registry's own rules have already tried the polymorphic types of a function that it has.
+    let is_lacking = REGISTRY.named(function.text("proname")).is_empty();
+    let is_taken = |(arg, oid): (&Arg, &u32)| {
+        let wanted = type_name(*oid);
+        is_lacking && wanted.starts_with("any") || fits(arg.ty, wanted)
     };
-    let enough = if more.is_some() { args.len() > types.len() } else { args.len() == types.len() };
-    let wanted = types.iter().copied().chain(more.into_iter().cycle());
-    enough && args.iter().zip(wanted).all(|(arg, ty)| fits(arg.ty, ty))
+    function.text("prokind") != "f"
+        || (required..=types.len()).contains(&args.len()) && args.iter().zip(&types).all(is_taken)
 }
 
 fn fits(ty: PgType, wanted: &str) -> bool {

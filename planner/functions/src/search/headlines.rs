@@ -14,7 +14,10 @@ use crate::registry::Registry;
 pub(super) fn define(all: &mut Registry) {
     for kind in ["text", "json", "jsonb"] {
         for options in ["", ", text"] {
-            all.add(format!("ts_headline({kind}, tsquery{options}) {kind} stable"), excerpt);
+            all.add(
+                format!("ts_headline({kind}, tsquery{options}) {kind} stable reads=search_config"),
+                excerpt,
+            );
             all.add(format!("ts_headline(regconfig, {kind}, tsquery{options}) {kind}"), excerpt);
         }
     }

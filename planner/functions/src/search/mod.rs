@@ -28,19 +28,19 @@ use crate::registry::Registry;
 pub(crate) fn define(all: &mut Registry) {
     all.add(
         [
-            "to_tsvector(text) tsvector stable",
+            "to_tsvector(text) tsvector stable reads=search_config",
             "to_tsvector(regconfig, text) tsvector",
-            "to_tsvector(json) tsvector stable",
+            "to_tsvector(json) tsvector stable reads=search_config",
             "to_tsvector(regconfig, json) tsvector",
-            "to_tsvector(jsonb) tsvector stable",
+            "to_tsvector(jsonb) tsvector stable reads=search_config",
             "to_tsvector(regconfig, jsonb) tsvector",
         ],
         document,
     );
     all.add(
         [
-            "to_tsquery|plainto_tsquery|phraseto_tsquery(text) tsquery stable",
-            "websearch_to_tsquery(text) tsquery stable",
+            "to_tsquery|plainto_tsquery|phraseto_tsquery(text) tsquery stable reads=search_config",
+            "websearch_to_tsquery(text) tsquery stable reads=search_config",
             "to_tsquery|plainto_tsquery|phraseto_tsquery(regconfig, text) tsquery",
             "websearch_to_tsquery(regconfig, text) tsquery",
         ],
@@ -50,8 +50,8 @@ pub(crate) fn define(all: &mut Registry) {
         [
             "pg_ts_match(tsvector, tsquery) bool",
             "pg_ts_match(tsquery, tsvector) bool",
-            "pg_ts_match(text, tsquery) bool stable",
-            "pg_ts_match(text, text) bool stable",
+            "pg_ts_match(text, tsquery) bool stable reads=search_config",
+            "pg_ts_match(text, text) bool stable reads=search_config",
         ],
         matches,
     );
@@ -115,7 +115,7 @@ fn define_ranks_and_lexemes(all: &mut Registry) {
         removed,
     );
     all.add(r#"ts_filter(tsvector, "char"[]) tsvector"#, filtered);
-    all.add("get_current_ts_config() regconfig stable", |_, _| {
+    all.add("get_current_ts_config() regconfig stable reads=search_config", |_, _| {
         Ok(of_string(style::current().words.name()))
     });
 }

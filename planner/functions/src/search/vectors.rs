@@ -28,8 +28,11 @@ pub(crate) fn define(all: &mut Registry) {
         Ok(text.into_bytes().into())
     });
     for kind in ["json", "jsonb"] {
-        for config in ["", "regconfig, "] {
-            all.add(format!("{kind}_to_tsvector({config}{kind}, jsonb) tsvector"), document);
+        for (config, reads) in [("", "reads=search_config"), ("regconfig, ", "")] {
+            all.add(
+                format!("{kind}_to_tsvector({config}{kind}, jsonb) tsvector {reads}"),
+                document,
+            );
         }
     }
 }

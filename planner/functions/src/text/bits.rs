@@ -31,12 +31,12 @@ pub(crate) fn define(all: &mut Registry) {
     all.add("set_bit(bit, int4, int4) bit", set_bit);
     for more in ["", ", int4"] {
         all.add(format!("substring(bit, int4{more}) bit"), substring);
-        all.add(format!("substr(bytea, int4{more}) bytea"), substring);
+        all.add(format!("substr(bytea, int4{more}) bytea pushdown"), substring);
         all.add(format!("overlay(bit, bit, int4{more}) bit"), overlay);
         all.add(format!("overlay(bytea, bytea, int4{more}) bytea"), overlay);
     }
     all.add("strpos(bit, bit) int4", position);
-    all.add("strpos(bytea, bytea) int4", position);
+    all.add("strpos(bytea, bytea) int4 pushdown", position);
     all.add("btrim|trim|ltrim|rtrim(bytea, bytea) bytea", trim);
 }
 

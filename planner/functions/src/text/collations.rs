@@ -1,10 +1,9 @@
 //! Functions that follow a collation. The binder gives them its rules.
 
-use quorate_types::collation::{Case, CaseRules, Collated, Collation};
+use quorate_types::collation::{Case, CaseRules};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::pattern::{ASCII_DIRECTOR, depends_on_letters};
-use quorate_types::{PgType, keyenc};
 
 use crate::cast::{of_string, string};
 use crate::registry::Registry;
@@ -32,24 +31,16 @@ fn changed(v: &[Datum<'_>], case: Case) -> SqlResult<Datum<'static>> {
 }
 
 pub(crate) fn define(all: &mut Registry) {
-    all.add(["lower(text) text", "pg_lower(text, text) text"], |_, v| changed(v, Case::Lower));
-    all.add(["upper(text) text", "pg_upper(text, text) text"], |_, v| changed(v, Case::Upper));
+    all.add(["lower(text) text pushdown", "pg_lower(text, text) text"], |_, v| {
+        changed(v, Case::Lower)
+    });
+    all.add(["upper(text) text pushdown", "pg_upper(text, text) text"], |_, v| {
+        changed(v, Case::Upper)
+    });
     all.add(["initcap(text) text", "pg_initcap(text, text) text"], |_, v| changed(v, Case::Title));
     all.add("pg_ascii_pattern(text) text", |_, v| {
         let pattern = string(&v[0])?;
         let director = if depends_on_letters(pattern) { ASCII_DIRECTOR } else { "" };
         Ok(of_string(format!("{director}{pattern}")))
-    });
-    // Gateways of earlier releases have these two in their scan programs.
-    all.add("pg_collation_key(text, text) text", |_, v| {
-        let (text, collation) = (string(&v[0])?, Collation::of_icu(string(&v[1])?));
-        let collation = collation.ok_or_else(|| SqlError::internal("an unknown collation"))?;
-        let key = keyenc::sort_bytes(&v[0], Collated::of(PgType::Text, &collation).ty())?;
-        let digits = key[..key.len() - text.len() - 1].iter().map(|byte| format!("{byte:02x}"));
-        Ok(of_string(format!("{} {text}", digits.collect::<String>())))
-    });
-    all.add("pg_collated_text(text) text", |_, v| {
-        let key = string(&v[0])?;
-        Ok(of_string(key.split_once(' ').map_or(key, |(_, text)| text)))
     });
 }

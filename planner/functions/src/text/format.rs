@@ -19,14 +19,14 @@ use crate::time::iso_week;
 pub(crate) fn define(all: &mut Registry) {
     all.add(
         [
-            "to_char(timestamptz, text) text stable",
-            "to_char(timestamp, text) text stable",
-            "to_char(int4, text) text stable",
-            "to_char(int8, text) text stable",
-            "to_char(numeric, text) text stable",
-            "to_char(float4, text) text stable",
-            "to_char(float8, text) text stable",
-            "to_char(interval, text) text stable",
+            "to_char(timestamptz, text) text stable reads=zone_if_zoned",
+            "to_char(timestamp, text) text stable reads=zone_if_zoned",
+            "to_char(int4, text) text stable reads=zone_if_zoned",
+            "to_char(int8, text) text stable reads=zone_if_zoned",
+            "to_char(numeric, text) text stable reads=zone_if_zoned",
+            "to_char(float4, text) text stable reads=zone_if_zoned",
+            "to_char(float8, text) text stable reads=zone_if_zoned",
+            "to_char(interval, text) text stable reads=zone_if_zoned",
         ],
         |call, v| match call.types[0] {
             // An empty format returns an empty string for numbers, but NULL for times.

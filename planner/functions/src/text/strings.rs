@@ -23,8 +23,8 @@ const RESULT_BYTES_MAX: usize = 256 << 20;
 pub(crate) fn define(all: &mut Registry) {
     all.add(
         [
-            "length|char_length|character_length(text) int4",
-            "length(bytea) int4",
+            "length|char_length|character_length(text) int4 pushdown",
+            "length(bytea) int4 pushdown",
             "length(tsvector) int4",
         ],
         |call, v| match call.types[0] {
@@ -44,23 +44,23 @@ pub(crate) fn define(all: &mut Registry) {
     });
     all.add(
         [
-            "substring|substr(text, int4) text",
-            "substring|substr(text, int4, int4) text",
-            "substring(bytea, int4) bytea",
-            "substring(bytea, int4, int4) bytea",
-            "substring(text, text) text",
-            "substring(text, text, text) text",
+            "substring|substr(text, int4) text pushdown",
+            "substring|substr(text, int4, int4) text pushdown",
+            "substring(bytea, int4) bytea pushdown",
+            "substring(bytea, int4, int4) bytea pushdown",
+            "substring(text, text) text pushdown",
+            "substring(text, text, text) text pushdown",
         ],
         substring,
     );
-    all.add("strpos(text, text) int4", strpos);
+    all.add("strpos(text, text) int4 pushdown", strpos);
     all.add(["btrim|trim(text) text", "btrim|trim(text, text) text"], |_, v| trim(v, true, true));
     all.add(["ltrim(text) text", "ltrim(text, text) text"], |_, v| trim(v, true, false));
     all.add(["rtrim(text) text", "rtrim(text, text) text"], |_, v| trim(v, false, true));
     all.add("replace(text, text, text) text", replace);
     all.add("translate(text, text, text) text", translate);
-    all.add("left(text, int4) text", |_, v| cut(v, true));
-    all.add("right(text, int4) text", |_, v| cut(v, false));
+    all.add("left(text, int4) text pushdown", |_, v| cut(v, true));
+    all.add("right(text, int4) text pushdown", |_, v| cut(v, false));
     all.add(["lpad(text, int4) text", "lpad(text, int4, text) text"], |_, v| pad(v, true));
     all.add(["rpad(text, int4) text", "rpad(text, int4, text) text"], |_, v| pad(v, false));
     all.add("reverse(text) text", |_, v| {

@@ -86,12 +86,16 @@ pub(crate) fn define(all: &mut Registry) {
             true => all.add(format!("{name}(text, text) float4"), |call, v| {
                 Ok(Datum::Float4(1.0 - measured(call, v)?))
             }),
-            false => all.add(format!("{name}(text, text) bool stable"), |call, v| {
-                Ok(Datum::Bool(f64::from(measured(call, v)?) >= Measure::of(call.name).threshold()))
-            }),
+            false => {
+                all.add(format!("{name}(text, text) bool stable reads=thresholds"), |call, v| {
+                    Ok(Datum::Bool(
+                        f64::from(measured(call, v)?) >= Measure::of(call.name).threshold(),
+                    ))
+                })
+            }
         }
     }
-    all.add("show_limit() float4 stable", |_, _| {
+    all.add("show_limit() float4 stable reads=thresholds", |_, _| {
         Ok(Datum::Float4(Measure::Whole.threshold() as f32))
     });
     all.add("show_trgm(text) text[]", |_, v| {

@@ -103,7 +103,7 @@ pub(crate) fn define(all: &mut Registry) {
 ///
 /// In Vixie cron a day must match both day fields if one of them begins with `*`, as `*/2` does.
 /// croner requires both only if the day of the week begins with `+`, so that sign is added. Lines
-/// that are already stored keep their meaning, and older releases read the new ones correctly.
+/// that are already stored keep their meaning.
 ///
 /// # Errors
 /// `22023` if the line is invalid, or names no time after `now`.

@@ -73,18 +73,22 @@ pub(crate) fn define(all: &mut Registry) {
     crontab::define(all);
     all.add(
         [
-            "date_trunc(text, timestamp) timestamp",
-            "date_trunc(text, timestamptz) timestamptz stable",
-            "date_trunc(text, interval) interval",
-            "date_trunc(text, timestamptz, text) timestamptz stable",
+            "date_trunc(text, timestamp) timestamp pushdown",
+            "date_trunc(text, timestamptz) timestamptz stable pushdown",
+            "date_trunc(text, interval) interval pushdown",
+            "date_trunc(text, timestamptz, text) timestamptz stable reads=nothing pushdown",
         ],
         date_trunc,
     );
-    all.rule("extract stable", resolve::of_any_types, extract);
-    all.rule("date_part stable", resolve::of_any_types, |call, v| {
-        let value = field(call, v)?;
-        Ok(value.map_or(Datum::Null, |n| Datum::Float8(n.to_f64())))
-    });
+    all.rule("extract stable reads=zone_unless_epoch pushdown", resolve::of_any_types, extract);
+    all.rule(
+        "date_part stable reads=zone_unless_epoch pushdown",
+        resolve::of_any_types,
+        |call, v| {
+            let value = field(call, v)?;
+            Ok(value.map_or(Datum::Null, |n| Datum::Float8(n.to_f64())))
+        },
+    );
     all.add("make_date(int4, int4, int4) date", make_date);
     all.add("make_time(int4, int4, float8) time", make_time);
     all.add(
@@ -112,7 +116,8 @@ fn define_conversions(all: &mut Registry) {
     all.add(
         [
             "make_timestamptz(int4, int4, int4, int4, int4, float8) timestamptz stable",
-            "make_timestamptz(int4, int4, int4, int4, int4, float8, text) timestamptz stable",
+            "make_timestamptz(int4, int4, int4, int4, int4, float8, text) timestamptz stable \
+             reads=nothing",
         ],
         make_timestamptz,
     );
@@ -140,7 +145,9 @@ fn define_conversions(all: &mut Registry) {
         at_time_zone,
     );
     all.add("make_timestamp(int4, int4, int4, int4, int4, float8) timestamp", make_timestamp);
-    all.add(["age(timestamptz, timestamptz) interval", "age(timestamp, timestamp) interval"], age);
+    // PostgreSQL calls it immutable, but it counts the days of the session's zone.
+    all.add("age(timestamptz, timestamptz) interval reads=zone_if_zoned", age);
+    all.add("age(timestamp, timestamp) interval", age);
     all.add("justify_days|justify_hours|justify_interval(interval) interval", justify);
     all.add(
         [

@@ -14,5 +14,9 @@ fn calls_are_told_by_their_types() {
     assert!(has("to_tsvector", &[PgType::Text]) && !has("to_tsvector", &[PgType::Int4]));
     assert!(has("jsonb_build_object", &[]) && has("jsonb_build_object", &[PgType::Text; 4]));
     assert!(!has("nvl", &[PgType::Int4; 2]) && !has("array_length", &[PgType::Int4; 2]));
+    assert!(has("parse_ident", &[PgType::Text]) && !has("parse_ident", &[]));
+    assert!(has("jsonb_extract_path", &[PgType::Jsonb, PgType::Text, PgType::Text]));
+    assert!(has("hash_record", &[PgType::Unknown]) && has("cidin", &[PgType::Unknown]));
+    assert!(has("int8inc_any", &[PgType::Int8, PgType::Text]) && !has("crypt", &[PgType::Text; 2]));
     assert!(has("##", &[PgType::Unknown; 2]) && !has("+", &[PgType::Bool; 2]));
 }

@@ -1,7 +1,7 @@
 //! The registry is consistent, and its functions can be resolved and called without a plan.
 
 use quorate_functions::call::{Arg, Call};
-use quorate_functions::registry::{Code, Volatility};
+use quorate_functions::registry::{Code, Release, Volatility};
 use quorate_functions::{REGISTRY, cast, resolve};
 use quorate_types::PgType;
 use quorate_types::error::{SqlResult, SqlState};
@@ -52,6 +52,7 @@ fn functions_compute_single_values() {
         ("concat", &["a::text", "NULL::text", "1::int4"], "a1::text"),
         ("round", &["2.567::numeric", "2::int4"], "2.57::numeric"),
         ("numrange", &["1.5::numeric(2,1)", "2::numeric"], "[1.5,2)::numrange"),
+        ("dlog10", &["1000::float8"], "3::double precision"),
         ("cardinality", &["{1,2}::int4[]"], "2::integer"),
         ("jsonb_typeof", &["[]::jsonb"], "array::text"),
         ("host", &["10.0.0.1/8::inet"], "10.0.0.1::text"),
@@ -86,4 +87,13 @@ fn volatility_belongs_to_a_signature() {
     assert_eq!(of("now", &[]), Volatility::Stable);
     assert_eq!(of("random", &[]), Volatility::Volatile);
     assert_eq!(of("nextval", &[PgType::Text]), Volatility::Volatile);
+}
+
+#[test]
+fn a_record_has_the_release_that_added_it() {
+    assert_eq!(REGISTRY.since("dlog10"), Some(Release([0, 16, 0])));
+    assert!(REGISTRY.is_added("dlog10"));
+    for name in ["log10", "jsonb_path_query", "no_such_function"] {
+        assert!(REGISTRY.since(name).is_none() && !REGISTRY.is_added(name), "{name}");
+    }
 }

@@ -1,11 +1,9 @@
 //! The names and oids of PostgreSQL's functions.
-//!
-//! `procedures.txt` has a line for each name in `pg_proc` of PostgreSQL 15, with the oids of the
-//! functions that have it. The last lines are those of later versions, whose oids are ours.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use crate::built_in::PG_PROC;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::names::{PUBLIC, identifier_sql};
 
@@ -14,12 +12,23 @@ struct Functions {
     names: HashMap<u32, &'static str>,
 }
 
+/// The functions without a row: those of the type `cid`, and of later versions, with oids of ours.
+const WITHOUT_ROWS: [(&str, u32); 7] = [
+    ("cideq", 69),
+    ("cidin", 52),
+    ("cidout", 53),
+    ("cidrecv", 2442),
+    ("cidsend", 2443),
+    ("uuidv4", 15_930),
+    ("uuidv7", 15_931),
+];
+
 static FUNCTIONS: LazyLock<Functions> = LazyLock::new(|| {
-    let line = |line: &'static str| {
-        let mut words = line.split(' ');
-        Some((words.next()?, words.filter_map(|oid| oid.parse().ok()).collect::<Vec<u32>>()))
-    };
-    let oids: HashMap<_, _> = include_str!("procedures.txt").lines().filter_map(line).collect();
+    let rows = PG_PROC.rows().filter(|row| row.extension().is_none());
+    let mut oids: HashMap<_, Vec<u32>> = HashMap::new();
+    for (name, oid) in rows.map(|row| (row.text("proname"), row.oid())).chain(WITHOUT_ROWS) {
+        oids.entry(name).or_default().push(oid);
+    }
     let names = oids.iter().flat_map(|(name, oids)| oids.iter().map(|oid| (*oid, *name)));
     Functions { names: names.collect(), oids }
 });

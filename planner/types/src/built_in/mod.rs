@@ -1,4 +1,5 @@
-//! The tables in `rows/`, which `scripts/catalog-rows` writes and describes.
+//! The built-in rows of PostgreSQL's system tables. `scripts/catalog-rows` writes and describes the
+//! files in `rows/`.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
