@@ -87,7 +87,17 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
         AdminCommand::Explain(words) => ("EXPLAIN", words),
         AdminCommand::Alter(words) => ("ALTER", words),
         AdminCommand::Drain(words) => ("DRAIN", words),
-        AdminCommand::Decommission(words) => ("DECOMMISSION", words),
+        AdminCommand::Decommission(words) => {
+            let named = status(&args.rpc_addr).await?;
+            if quorate_proto::must_rise(named.format)
+                && let [kind, node] = words.words.join(" ").split(' ').collect::<Vec<_>>()[..]
+                && kind.eq_ignore_ascii_case("node")
+                && let Ok(node) = node.parse()
+            {
+                return give_up(&args.rpc_addr, named.cluster_id, node).await;
+            }
+            ("DECOMMISSION", words)
+        }
         AdminCommand::Recommission(words) => ("RECOMMISSION", words),
         AdminCommand::Rebalance(words) => ("REBALANCE", words),
         AdminCommand::Free(words) => ("FREE", words),
@@ -100,6 +110,20 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
     };
     let options = statement(&args.rpc_addr, verb, &words, certs_dir).await?;
     quorate_cli::shell::run(options).await.map_err(AdminError::Shell)
+}
+
+/// Decommissions a node while the cluster serves no SQL (rule N3). That needs a node's certificate.
+async fn give_up(addr: &str, cluster_id: Bytes, node_id: u64) -> Result<u8, AdminError> {
+    let standing = pb::NodeStanding::Leaving.into();
+    let request = pb::StandingRequest { node_id, standing, ..Default::default() };
+    match ask(addr, cluster_id, node_request::Body::Standing(request)).await? {
+        node_response::Body::Standing(done) if done.obstacles.is_empty() => {
+            say!("Node {node_id} leaves the cluster, which no longer waits for it.");
+            Ok(0)
+        }
+        node_response::Body::Standing(done) => Err(AdminError::Refused(done.obstacles.join("; "))),
+        _ => Err(AdminError::Refused(String::from("another answer"))),
+    }
 }
 
 /// Runs `CHECK`, and sums up what it has found in the last line.
@@ -161,12 +185,23 @@ pub struct Seen {
 }
 
 async fn status(addr: &str) -> Result<pb::StatusResponse, AdminError> {
+    let request = node_request::Body::Status(pb::StatusRequest { ranges: true });
+    match ask(addr, Bytes::new(), request).await? {
+        node_response::Body::Status(status) => Ok(status),
+        _ => Err(AdminError::Refused(String::from("another answer"))),
+    }
+}
+
+async fn ask(
+    addr: &str,
+    cluster_id: Bytes,
+    request: node_request::Body,
+) -> Result<node_response::Body, AdminError> {
     let call = pb::Call {
-        cluster_id: Bytes::new(),
+        cluster_id,
         timeout_ms: STATUS_TIMEOUT_MS,
-        node: Some(pb::NodeRequest {
-            body: Some(node_request::Body::Status(pb::StatusRequest { ranges: true })),
-        }),
+        node: Some(pb::NodeRequest { body: Some(request) }),
+        known_format: quorate_proto::NEWEST_FORMAT,
         ..Default::default()
     };
     let reply =
@@ -175,9 +210,9 @@ async fn status(addr: &str) -> Result<pb::StatusResponse, AdminError> {
             Some(_) => AdminError::Call(error),
         })?;
     match reply.node.and_then(|n| n.body) {
-        Some(node_response::Body::Status(status)) => Ok(status),
         Some(node_response::Body::Error(e)) => Err(AdminError::Refused(e.message)),
-        _ => {
+        Some(answer) => Ok(answer),
+        None => {
             let why = reply.error.map_or_else(|| String::from("an empty answer"), |e| e.message);
             Err(AdminError::Refused(why))
         }

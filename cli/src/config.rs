@@ -323,8 +323,8 @@ impl StartConfig {
             let least = quorate_txn::config::TXN_FLOOR_LAG.as_secs();
             return invalid("gc-window-s", &format!("at least {least}"));
         }
-        if self.max_format == Some(0) {
-            return invalid("max-format", "at least 1");
+        if self.max_format.is_some_and(quorate_proto::must_rise) {
+            return invalid("max-format", &format!("at least {}", quorate_proto::MIXED_FORMAT_MIN));
         }
         check_clock_offset(self.max_clock_offset)
     }

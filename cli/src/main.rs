@@ -143,6 +143,7 @@ fn exit_code(error: &ServeError) -> u8 {
             OpenError::OtherClockOffset { .. }
             | OpenError::ClockOffset(_)
             | OpenError::FormatPassed { .. }
+            | OpenError::JumpHeld { .. }
             | OpenError::NeedsCertificates(_),
         )
         | ServeError::Exposed { .. } => USAGE,

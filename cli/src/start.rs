@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_planner::catalog::roles::FIRST_NAME;
-use quorate_proto::MIXED_FORMAT_MIN;
 use quorate_proto::tls::{self, Certs};
 use quorate_shard::disk::Reserve;
 use quorate_shard::engine::BlockCache;
@@ -163,12 +162,6 @@ fn node_config(
     node.postpones_load_splits = config.postpones_load_splits;
     node.max_clock_offset = config.max_clock_offset;
     node.format_max = config.max_format;
-    if config.max_format.is_some_and(|format| format < MIXED_FORMAT_MIN) {
-        tracing::warn!(
-            "--max-format is below {MIXED_FORMAT_MIN}: many statements are refused, and all nodes \
-             must be stopped before an earlier release is started"
-        );
-    }
     if let Some(bytes) = config.disk_reserve {
         node.reserve = Reserve::Bytes(bytes);
     }

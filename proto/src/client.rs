@@ -167,8 +167,8 @@ impl RemoteNode {
         Self { addr: addr.into(), expected: node.0, links, next_tag: AtomicU64::new(1) }
     }
 
-    /// Gives up a connection on which the wrong node has answered. An earlier release does the work
-    /// of a call that is not meant for it.
+    /// Gives up a connection on which the wrong node has answered. Only a refusal proves that the
+    /// call had no effect.
     fn leave(&self, lane: Lane, link: &Link, reply: &pb::Reply) -> CallError {
         self.slot(lane).take_if(|attempt| {
             let Some(Ok(current)) = attempt.peek() else { return false };

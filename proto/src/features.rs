@@ -41,7 +41,7 @@ features! {
     CatalogLevel = 48, "catalogs that record the level to which they have been lifted";
 }
 
-/// The format of the first release.
+/// The oldest format whose data opens.
 pub const OLDEST_FORMAT: u32 = 1;
 
 /// The newest format that this release knows. A cluster takes it when all of its nodes do.
@@ -49,6 +49,14 @@ pub const NEWEST_FORMAT: u32 = Feature::ALL[Feature::ALL.len() - 1].format();
 
 /// The oldest format that a cluster serves in, and that a peer's release must know (rule N6).
 pub const MIXED_FORMAT_MIN: u32 = 45;
+
+/// The format to which a cluster below [`MIXED_FORMAT_MIN`] rises in one step (rule N3).
+pub const JUMP_FORMAT: u32 = Feature::CatalogLevel.format();
+
+/// Whether a cluster, a range or a folder of this format serves nothing until it has risen.
+pub const fn must_rise(format: u32) -> bool {
+    format < MIXED_FORMAT_MIN
+}
 
 impl Feature {
     /// Whether a cluster or a range of this format has the feature.

@@ -34,7 +34,9 @@ pub mod pb {
 
 pub use client::RemoteNode;
 pub use error::{CallError, RetryClass};
-pub use features::{Feature, MIXED_FORMAT_MIN, NEWEST_FORMAT, OLDEST_FORMAT};
+pub use features::{
+    Feature, JUMP_FORMAT, MIXED_FORMAT_MIN, NEWEST_FORMAT, OLDEST_FORMAT, must_rise,
+};
 pub use ids::{NodeId, PeerId, RangeId, Timestamp, TxnId};
 pub use locality::{Locality, NoLocality};
 pub use placement::{PlacedSpan, Placement, Placements};

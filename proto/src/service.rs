@@ -168,6 +168,12 @@ pub trait Connector: Send + Sync + 'static {
         false
     }
 
+    /// Whether requests may go to ranges. Before the cluster's jump they may not, because a leader
+    /// that this node refuses would serve them (rule N6).
+    fn are_ranges_open(&self) -> bool {
+        true
+    }
+
     /// Adopts addresses from a reply.
     fn learn(&self, nodes: &[pb::NodeInfo]);
 }

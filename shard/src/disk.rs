@@ -154,7 +154,7 @@ pub struct DiskView {
     pub full: BTreeMap<NodeId, pb::DiskFull>,
     /// Nodes above their reserve.
     pub with_room: BTreeSet<NodeId>,
-    /// What each disk has left. Nodes of earlier releases do not say.
+    /// What each disk has left.
     pub rooms: BTreeMap<NodeId, pb::DiskRoom>,
     /// The least that one of them has above its reserve.
     pub headroom: u64,
@@ -292,8 +292,8 @@ impl DiskGuard {
     }
 
     /// Whether a follower has room for `bytes` bytes of entries. Leaders usually stop sending
-    /// earlier. This check covers the time until they know, leaders of older releases, and a
-    /// follower that catches up. `unflushed` returns the bytes that the next flush will write.
+    /// earlier. This check covers the time until they know, and a follower that catches up.
+    /// `unflushed` returns the bytes that the next flush will write.
     ///
     /// Entries are applied later, so their effect stays charged for one or two periods.
     pub fn accepts_entries(&self, bytes: u64, unflushed: impl FnOnce() -> u64) -> bool {

@@ -143,8 +143,8 @@ impl Incarnations {
         all
     }
 
-    /// Records the incarnations that a peer reports; an older release reports none. A report with
-    /// `only_asks` is checked but not recorded.
+    /// Records the incarnations that a peer reports. A report with `only_asks` is checked but not
+    /// recorded.
     ///
     /// # Errors
     /// The report contradicts what is known of the node, so its messages must be ignored.
@@ -359,7 +359,7 @@ mod tests {
         }
         assert_eq!(last.all().len(), INCARNATIONS_MAX);
         assert_eq!(peer.observe(NODE, &reported(&last)), Ok(()));
-        // An older release reports no incarnations.
+        // A refusal for a skewed clock may come without incarnations.
         assert_eq!(peer.observe(NODE, &pb::FolderLives::default()), Ok(()));
         assert!(peer.observe_frame(NODE, None));
     }

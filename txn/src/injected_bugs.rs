@@ -251,6 +251,8 @@ pub enum Bug {
     RunsUnrecorded,
     /// J3: a row is deleted without another look at its expiry.
     ExpiryUnchecked,
+    /// N3: a range takes writes before it has risen to a format that serves.
+    WrittenBeforeRise,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

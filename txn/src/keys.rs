@@ -71,8 +71,8 @@ pub enum SystemClass {
     CommitTokens = 0x20,
     /// The register of the ids that transactions have asked for (rule R9).
     TransactionIds = 0x24,
-    /// Keys that advisory locks and table locks take. This release stores nothing under them, but
-    /// releases up to fe8622e store their restore markers here.
+    /// Keys that advisory locks and table locks take. Nothing is written under them, but stored
+    /// data may have markers of restores here.
     AdvisoryLocks = 0x30,
     /// Markers of restores that are in progress.
     RestoreMarkers = 0x34,
@@ -145,7 +145,7 @@ pub fn is_streamed_system_key(key: &[u8]) -> bool {
 /// The id of the index that holds a table's rows.
 pub const PRIMARY_INDEX: u32 = 1;
 
-/// Marks the id of a storage whose keys are short (format 21). No id has a higher bit.
+/// Marks the id of a storage whose keys are short. No id has a higher bit.
 pub const SHORT_KEYS: u64 = 1 << 56;
 
 fn put_table(key: &mut BytesMut, table_id: u64) {

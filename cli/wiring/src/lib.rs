@@ -100,10 +100,6 @@ impl GatewayHook for Hook {
         self.0.catalog().placements()
     }
 
-    async fn keep_folding(&self) -> Result<(), String> {
-        self.0.keep_folding_before_rise().await.map_err(|error| error.to_string())
-    }
-
     async fn clean_up(&self, leftovers: Vec<AbandonedTxn>) {
         self.0.kv().clean_up(leftovers).await;
     }
@@ -112,7 +108,6 @@ impl GatewayHook for Hook {
 /// Creates the gateway of a node.
 pub fn attach_gateway(node: &Node, gc_window: Duration) -> Arc<Gateway> {
     let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
-    gateway.note_format_at_start(node.format());
     gateway.kv().table_locks.wait_for_earlier_commits(node.earlier_calls_live_for());
     node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
     gateway

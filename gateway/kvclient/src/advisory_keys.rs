@@ -18,7 +18,7 @@ const IN_DATABASE: u8 = 2;
 /// The id of the first database.
 pub const FIRST_DATABASE: ObjectId = ObjectId(0);
 
-/// The key of a lock in a database. Below format 35, every database has the keys of the first.
+/// The key of a lock in a database.
 pub fn row_of(database: ObjectId, key: AdvisoryKey) -> Bytes {
     let mut lock = Vec::new();
     if database != FIRST_DATABASE {

@@ -102,7 +102,7 @@ impl Txn {
                 let (deleted, whole) = (page.deleted, !page.only_changes);
                 let events = page.events.into_iter().map(Event::from).collect();
                 let history_since = match page.history_since {
-                    // History was not requested, or the node runs an older release.
+                    // History was not requested.
                     0 => read_ts,
                     since => Timestamp(since),
                 };

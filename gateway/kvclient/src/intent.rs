@@ -45,8 +45,6 @@ pub struct Intent {
     pub hold: Option<Hold>,
     /// The right that a commit in parts must still have when it has chosen its timestamp.
     pub right: Option<Arc<dyn ReadRight>>,
-    /// Whether the cluster's format has what makes a large commit faster (rules B5, I6 and I7).
-    pub has_large_commits: bool,
     /// For a forwarded statement: the id, anchor and start that replace those above (rule G4).
     pub receipt: Option<Box<Receipt>>,
 }
@@ -71,7 +69,7 @@ pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck
             return true;
         };
         absorb(write, check);
-        // A leader of an older release does not read the write's `held_since`.
+        // A write holds only one number, and not zero, which stands for a lock that was lost.
         check.held.as_ref().is_some_and(|held| held.sequence != u64::MAX)
     });
 }

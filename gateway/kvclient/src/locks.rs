@@ -722,19 +722,19 @@ impl Locks {
         let changed: BTreeSet<&Bytes> = locked.changed.iter().collect();
         let may_guard =
             wanted.purpose == pb::LockPurpose::Rows && wanted.strength > LockStrength::KeyShare;
-        if escalates && locked.is_heeded && may_guard {
+        if escalates && may_guard {
             let sequence = state.sequence;
             state.escalated.add(keys.iter().filter(|key| !skipped.contains(*key)), sequence);
         }
         for key in keys.into_iter().filter(|key| !skipped.contains(key)) {
             let is_locked = !unneeded.contains(&key);
-            if locked.is_heeded && wanted.purpose != pb::LockPurpose::Rows {
+            if wanted.purpose != pb::LockPurpose::Rows {
                 let is_present = is_locked == (wanted.purpose == pb::LockPurpose::Referencing);
                 found
                     .seen
                     .insert(key.clone(), Seen { is_present, is_changed: changed.contains(&key) });
             }
-            if !is_locked || escalates && locked.is_heeded {
+            if !is_locked || escalates {
                 continue;
             }
             state.hold(key, wanted.strength);
@@ -745,7 +745,7 @@ impl Locks {
         found.newest = found.newest.max(Timestamp(locked.newest));
         let writer = locked.writer;
         // A referenced row may change as long as it stays.
-        let is_referenced = locked.is_heeded && wanted.purpose == pb::LockPurpose::Referencing;
+        let is_referenced = wanted.purpose == pb::LockPurpose::Referencing;
         let key = locked.changed.iter().find(|key| !is_referenced || unneeded.contains(key));
         let change = key.cloned().map(|key| Change { key, writer });
         found.changed = found.changed.take().or(change);

@@ -154,6 +154,10 @@ impl Sender {
     }
 
     async fn try_send(&self, node: NodeId, mut call: pb::Call) -> Result<pb::Reply, CallError> {
+        if !call.requests.is_empty() && !self.connector.are_ranges_open() {
+            let why = String::from("the cluster's format has not risen yet");
+            return Err(CallError::Unreachable { node: node.to_string(), why });
+        }
         let service = self.connector.node(node).ok_or_else(|| CallError::Unreachable {
             node: node.to_string(),
             why: String::from("its address is not known"),

@@ -12,8 +12,7 @@ use quorate_syntax::fingerprint::without_values_or_comments;
 
 use super::{KvClient, errors};
 
-/// The application of work that is tried again later, and so is the victim of its deadlocks. Only
-/// work from format 32 on may use it, because all gateways must choose the same victim.
+/// The application of work that is tried again later, and so is the victim of its deadlocks.
 pub const GIVES_WAY: &str = "quorate background";
 
 /// The most bytes of a statement that are read to describe it.

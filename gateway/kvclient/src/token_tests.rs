@@ -89,7 +89,7 @@ async fn a_token_belongs_to_its_database() {
     kv.clone().commit(open.intent().expect("it writes")).await.expect("nobody has closed it");
 }
 
-/// Gateways learn of format 46 at different times, and an earlier release has only the shared row.
+/// Gateways learn of format 46 at different times, and until then have only the shared row.
 #[tokio::test]
 async fn a_token_commits_once_across_the_upgrade() {
     let (_node, kv) = cluster();

@@ -205,7 +205,7 @@ impl Txn {
         for key in &token.keys {
             self.lock_key(key.clone(), RowLock::of_write(LockStrength::Update)).await?;
         }
-        // A transaction of an earlier release may still be prepared with the shared row alone.
+        // A transaction from before format 46 may still be prepared with the shared row alone.
         if let Some(key) = &token.earlier {
             self.lock_key(key.clone(), RowLock::of_write(LockStrength::Share)).await?;
         }

@@ -25,7 +25,7 @@ use crate::{KvClient, Txn, runtime};
 
 /// One in this many assignments closes the ids of transactions that have rolled back.
 const SETTLE_ONE_IN: u128 = 32;
-/// Ids that follow the clock are lower. Earlier releases draw theirs from 63 bits.
+/// Ids that follow the clock are lower. Stored ids above it were drawn at random.
 const CLOCK_IDS_END: u64 = 1 << 52;
 
 #[derive(Debug, Default)]

@@ -619,7 +619,6 @@ impl Txn {
             counters: self.counters.clone(),
             hold: None,
             right: None,
-            has_large_commits: false,
             receipt: state.receipt.clone(),
         }
     }

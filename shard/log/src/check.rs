@@ -7,9 +7,8 @@
 //!
 //! A write that was cut off can leave whole records behind broken ones if the machine goes down: a
 //! disk writes in any order what was not synced. So the question is not whether anything lies
-//! behind the break, but whether the break lies where the log had been synced (`synced`). Older
-//! releases did not record that position: in their files, any whole record after a break means
-//! damage.
+//! behind the break, but whether the break lies where the log had been synced (`synced`). A file
+//! may not record that position: there, any whole record after a break means damage.
 
 use std::fs::{self, File};
 use std::io;

@@ -71,7 +71,7 @@ pub(super) struct Record {
     pub bytes: usize,
     /// The record belongs to an earlier use of this recycled file.
     pub old: bool,
-    /// How far the log was synced when this was written; older releases did not record it.
+    /// How far the log was synced when this was written; `None` if the record does not say.
     pub synced: Option<Position>,
 }
 

@@ -74,7 +74,7 @@ pub(super) struct Synced {
 }
 
 impl Synced {
-    /// Loads the positions recorded in a folder; none if an older release used it last.
+    /// Loads the positions recorded in a folder; none if its last user recorded none.
     ///
     /// # Errors
     /// An I/O error.

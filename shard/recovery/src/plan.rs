@@ -188,6 +188,8 @@ pub fn make(surveys: &Surveys, first_id: u64) -> pb::RecoveryPlan {
     plan.dropped = choice.all.iter().filter_map(|found| dropped(&choice, found, &plan)).collect();
     let formats = choice.all.iter().map(|found| found.state.format);
     plan.format = formats.max().unwrap_or_default();
+    let origins = choice.all.iter().map(|found| found.state.origin_format);
+    plan.origin_format = origins.max().unwrap_or_default();
     // Equal plans of two commands may count as one. A later plan has higher epochs.
     let mut hasher = DefaultHasher::new();
     format!("{plan:?}").hash(&mut hasher);

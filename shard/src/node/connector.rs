@@ -89,6 +89,8 @@ pub struct NodeConnector {
     remotes: Mutex<HashMap<NodeId, (String, Arc<RemoteNode>)>>,
     /// The nodes that have not answered their last ping.
     silent: RwLock<BTreeSet<NodeId>>,
+    /// The node's folder has a format that serves.
+    are_ranges_open: AtomicBool,
 }
 
 impl NodeConnector {
@@ -102,12 +104,18 @@ impl NodeConnector {
             unsaved: AtomicBool::new(false),
             remotes: Mutex::default(),
             silent: RwLock::default(),
+            are_ranges_open: AtomicBool::new(false),
         })
     }
 
     pub(super) fn set_own(&self, node: Weak<dyn NodeService>) {
         // Set once, when the node is made.
         let _ = self.this_node.set(node);
+    }
+
+    /// Lets the gateway send requests to ranges from now on.
+    pub(super) fn open_ranges(&self) {
+        self.are_ranges_open.store(true, Ordering::SeqCst);
     }
 
     /// What is known of all nodes, by id.
@@ -202,6 +210,10 @@ impl Connector for NodeConnector {
 
     fn has_missed_ping(&self, node: NodeId) -> bool {
         self.silent.read().contains(&node)
+    }
+
+    fn are_ranges_open(&self) -> bool {
+        self.are_ranges_open.load(Ordering::SeqCst)
     }
 
     fn learn(&self, nodes: &[pb::NodeInfo]) {

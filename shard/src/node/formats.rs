@@ -5,20 +5,24 @@
 //! next. First each node writes the new format into its folder, so that no older release opens it
 //! any more. Then the leaders of the other ranges follow, one range after the other.
 //!
+//! A cluster below [`quorate_proto::MIXED_FORMAT_MIN`] serves nothing, and jumps to [`JUMP_FORMAT`]
+//! in one step. Every range records the format that the cluster has jumped from.
+//!
 //! A node that is started with `--max-format` reports no newer format than that one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures::future::join_all;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
-use quorate_proto::{Feature, NodeId, OLDEST_FORMAT, pb};
+use quorate_proto::{JUMP_FORMAT, NodeId, OLDEST_FORMAT, must_rise, pb};
 use tokio::time::Instant;
 
-use super::config::{PING_TIMEOUT, STEP_TIMEOUT};
+use super::config::{PING_TIMEOUT, RANGES_AT_ONCE, STEP_TIMEOUT};
 use super::identity::Identity;
-use super::{Node, releases, runtime};
+use super::{Node, runtime};
 use crate::range::{META_RANGE, Replica, errors, format_of};
 
 impl Node {
@@ -29,49 +33,74 @@ impl Node {
         known.max(meta.unwrap_or(OLDEST_FORMAT))
     }
 
-    /// Records the format that the leader of the meta range reported.
-    pub(super) fn observe_format(&self, format: u32) {
+    /// Records the format of the meta range, and the format that it has jumped from.
+    pub(super) fn observe_format(&self, format: u32, origin_format: u32) {
+        self.origin_format.fetch_max(origin_format, Ordering::SeqCst);
         self.format.fetch_max(format, Ordering::SeqCst);
     }
 
     /// One step of raising the formats of what is led here. `format_of_all` is the format that all
-    /// those ranges had at the last look, so only a range that has become active can lack it.
+    /// replicas had at the last look, so only a range that has become active can lack it.
     pub(super) async fn raise_formats(&self, format_of_all: &mut u32) {
         if let Some(meta) = self.meta_leader_here() {
-            // A new cluster has all steps before it, and its first statements need the last.
-            for _ in format_of(&meta.state())..self.config.accepted_format() {
+            for _ in meta.format()..self.config.accepted_format() {
                 if let Err(why) = self.raise_cluster(&meta).await {
                     tracing::debug!(why = why.message, "the cluster's format stays as it is");
                     break;
                 }
             }
         }
-        let format = self.format();
-        let raise = pb::RaiseFormatCommand { format, node_ids: Vec::new() };
-        let replicas = if *format_of_all < format { self.led() } else { self.active() };
-        let led =
-            replicas.into_iter().filter(|replica| replica.range != META_RANGE && replica.serves());
-        *format_of_all = format;
-        for replica in led.filter(|replica| format_of(&replica.core.lock().state) < format) {
-            *format_of_all = 0;
-            let command = Command::RaiseFormat(raise.clone());
-            let raised = replica.replicate_own(command, Instant::now() + STEP_TIMEOUT).await;
-            if let Err(why) = raised {
-                tracing::debug!(range = %replica.range, why = why.message, "keeps its format");
-            }
+        if let Some(meta) = self.ranges.replica(META_RANGE).map(|meta| meta.state()) {
+            self.observe_format(meta.format, meta.origin_format);
+        }
+        let format = self.format.load(Ordering::SeqCst);
+        if must_rise(format) {
+            return;
+        }
+        // The jump has not waited for a node that leaves.
+        if self.raft.folder_format() < format
+            && let Err(why) = self.write_format(format).await
+        {
+            tracing::debug!(why = why.message, "the folder keeps its format");
+        }
+        let mut behind =
+            if *format_of_all < format { self.ranges.replicas() } else { self.active() };
+        behind.retain(|replica| replica.range != META_RANGE && replica.format() < format);
+        *format_of_all = if behind.is_empty() { format } else { 0 };
+        behind.retain(|replica| replica.serves());
+        for replicas in behind.chunks(RANGES_AT_ONCE) {
+            join_all(replicas.iter().map(|replica| self.raise_range(replica, format))).await;
         }
     }
 
-    /// Raises the cluster's format by one if all nodes there are know the next.
+    async fn raise_range(&self, replica: &Replica, format: u32) {
+        let origin_format = self.origin_format.load(Ordering::SeqCst);
+        let raise = pb::RaiseFormatCommand { format, origin_format, node_ids: Vec::new() };
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        if let Err(why) = replica.replicate_own(Command::RaiseFormat(raise), deadline).await {
+            tracing::debug!(range = %replica.range, why = why.message, "keeps its format");
+        }
+    }
+
+    /// Raises the cluster's format to the next one if all nodes know that.
     async fn raise_cluster(&self, meta: &Arc<Replica>) -> Result<(), pb::RangeError> {
-        let next = format_of(&meta.state()) + 1;
+        let present = meta.format();
+        let jumps = must_rise(present);
+        let next = if jumps { JUMP_FORMAT } else { present + 1 };
         if next > self.config.accepted_format() {
             return Ok(());
         }
-        let nodes = self.stored_nodes()?;
-        let stay = nodes.iter().filter(|node| node.standing() != pb::NodeStanding::Removed);
-        let node_ids: Vec<u64> = stay.map(|node| node.node_id).collect();
-        let others = || node_ids.iter().map(|node| NodeId(*node)).filter(|node| *node != self.id());
+        let mut nodes = self.stored_nodes()?;
+        nodes.retain(|node| node.standing() != pb::NodeStanding::Removed);
+        let node_ids = Vec::from_iter(nodes.iter().map(|node| node.node_id));
+        // No replica moves before the jump, so a node that leaves would hold it back for ever.
+        let is_given_up = |node: &pb::NodeInfo| {
+            node.standing() == pb::NodeStanding::Leaving
+                || self.incarnations.is_banned(NodeId(node.node_id))
+        };
+        nodes.retain(|node| !(jumps && is_given_up(node)));
+        let others =
+            || nodes.iter().map(|node| NodeId(node.node_id)).filter(|node| *node != self.id());
         if let Some(node) = others().find(|node| !self.knows_format(*node, next)) {
             let why = format!("{node} is away, or does not take format {next}");
             return Err(errors::unavailable(why));
@@ -88,20 +117,32 @@ impl Node {
                 }
             }
         }
-        if next == Feature::Corrections.format() {
-            self.keep_folding().await.map_err(errors::unavailable)?;
-        }
-        let command = Command::RaiseFormat(pb::RaiseFormatCommand { format: next, node_ids });
-        meta.replicate_own(command, Instant::now() + STEP_TIMEOUT).await?;
+        let origin_format = if jumps { present } else { 0 };
+        let raise = pb::RaiseFormatCommand { format: next, origin_format, node_ids };
+        meta.replicate_own(Command::RaiseFormat(raise), Instant::now() + STEP_TIMEOUT).await?;
         tracing::info!(format = next, "all nodes know it: the cluster's format was raised");
         Ok(())
     }
 
-    /// After the rise, nothing that is stored tells an upgraded cluster from a new one.
-    async fn keep_folding(&self) -> Result<(), String> {
-        let gateway = self.gateway.get().ok_or("the node has no gateway")?;
-        let kept = tokio::time::timeout(STEP_TIMEOUT, gateway.keep_folding()).await;
-        kept.unwrap_or_else(|_| Err(String::from("the gateway is still searching the names")))
+    /// Decommissions a node that holds the jump back. Its replicas are replaced after the jump.
+    pub(super) async fn give_up_for_jump(
+        &self,
+        meta: &Arc<Replica>,
+        request: &pb::StandingRequest,
+    ) -> Result<Answer, pb::RangeError> {
+        let node = NodeId(request.node_id);
+        if request.standing() != pb::NodeStanding::Leaving || request.dry_run {
+            return Err(errors::unavailable("the cluster's format has not risen yet"));
+        }
+        if !self.stored_nodes()?.iter().any(|stored| stored.node_id == node.0) {
+            return Err(errors::invalid(format!("there is no {node} in the cluster")));
+        }
+        if node == self.id() || self.knows_format(node, JUMP_FORMAT) {
+            return Err(errors::invalid(format!(
+                "{node} answers, and does not hold the rise back"
+            )));
+        }
+        self.give_up(meta, node.0).await
     }
 
     fn knows_format(&self, node: NodeId, format: u32) -> bool {
@@ -128,8 +169,6 @@ impl Node {
                 }
             });
         let written = written.await.unwrap_or_else(|| Err("writing panicked".into()));
-        written
-            .map(|()| releases::folder_has_format(&self.raft, format))
-            .map_err(errors::unavailable)
+        written.map(|()| self.folder_has_format(format)).map_err(errors::unavailable)
     }
 }

@@ -10,7 +10,7 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::{Connector as _, Feature, NEWEST_FORMAT, NodeId, Timestamp, pb, trace};
+use quorate_proto::{Connector as _, NEWEST_FORMAT, NodeId, Timestamp, must_rise, pb, trace};
 use tokio::time::Instant;
 
 use super::config::{META_RETRY, RANGES_AT_ONCE, STEP_TIMEOUT};
@@ -279,7 +279,7 @@ impl Node {
                 Ok(Answer::Allocate(pb::AllocateResponse { first }))
             }
             Ask::Join(request) => {
-                let newest_format = request.newest_format.max(request.format_version);
+                let newest_format = request.newest_format;
                 let format = format_of(&replica.state());
                 if newest_format < format {
                     return Err(errors::too_old_a_release(format, newest_format));
@@ -302,6 +302,9 @@ impl Node {
             Ask::Report(request) => self.take_report(replica, request, deadline).await,
             Ask::Standing(request) if request.is_lost => {
                 self.give_up(replica, request.node_id).await
+            }
+            Ask::Standing(request) if must_rise(replica.format()) => {
+                self.give_up_for_jump(replica, &request).await
             }
             Ask::Standing(request) => self.change_standing(replica, &request).await,
             Ask::Moves(request) => self.list_moves(replica, &request).await,
@@ -340,15 +343,8 @@ impl Node {
     }
 
     /// Whether the stored row of a node matches what the node reports.
-    fn is_registered(
-        &self,
-        replica: &Arc<Replica>,
-        reported: &pb::NodeInfo,
-    ) -> Result<bool, pb::RangeError> {
+    fn is_registered(&self, reported: &pb::NodeInfo) -> Result<bool, pb::RangeError> {
         let mut reported = reported.clone();
-        if !Feature::Standings.is_in(format_of(&replica.state())) {
-            reported.locality.clear();
-        }
         Ok(self.stored_nodes()?.iter().any(|stored| {
             reported.standing = stored.standing;
             *stored == reported
@@ -378,12 +374,6 @@ impl Node {
         newest_format: u32,
         deadline: Instant,
     ) -> Result<u64, pb::RangeError> {
-        let mut node = node;
-        if let Some(node) = &mut node
-            && !Feature::Standings.is_in(format_of(&replica.state()))
-        {
-            node.locality.clear();
-        }
         let is_new = node.as_ref().is_none_or(|node| node.node_id == 0);
         let command = Command::RegisterNode(pb::RegisterNodeCommand { node, newest_format });
         loop {
@@ -420,7 +410,7 @@ impl Node {
         if let Some(node) = request.node.filter(|node| node.node_id != 0) {
             let full_at = request.disk_full.then(|| self.ranges.clock.monotonic());
             self.moves.lock().record_report(NodeId(node.node_id), &request.sizes, full_at);
-            if !self.is_registered(replica, &node)? {
+            if !self.is_registered(&node)? {
                 // The node already has a folder that its release can open.
                 self.register(replica, Some(node), u32::MAX, deadline).await?;
             }
@@ -434,13 +424,14 @@ impl Node {
         let nodes = self.stored_nodes()?;
         let loads = self.node_loads()?;
         replica.still_leads(term)?;
-        let format = format_of(&replica.state());
+        let state = replica.state();
         let replication_factor = self.config.replication_factor as u64;
         let led_digest = self.moves.lock().led_digest(reporter);
         Ok(Answer::Report(pb::ReportResponse {
             nodes,
             loads,
-            format,
+            format: format_of(&state),
+            origin_format: state.origin_format,
             replication_factor,
             led_digest,
         }))

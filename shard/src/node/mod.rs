@@ -183,11 +183,6 @@ pub trait GatewayHook: Send + Sync {
         Ok(())
     }
 
-    /// Stores which databases go on folding all letters of names, before the format rises to 44.
-    async fn keep_folding(&self) -> Result<(), String> {
-        Ok(())
-    }
-
     /// Finishes what coordinators that died have left in ranges led here.
     async fn clean_up(&self, leftovers: Vec<AbandonedTxn>) {
         drop(leftovers);
@@ -242,6 +237,8 @@ pub struct Node {
     pub(crate) meta_leader: AtomicU64,
     /// The cluster's format (N3), as the leader of the meta range reported it.
     format: AtomicU32,
+    /// The format that the cluster has jumped from, or 0. It is stored before `format`.
+    origin_format: AtomicU32,
     pub(crate) started: Duration,
     /// The node had an earlier incarnation.
     pub(crate) restarted: bool,

@@ -14,7 +14,7 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_move::State;
-use quorate_proto::{Feature, NodeId, Placements, RangeId, pb};
+use quorate_proto::{NodeId, Placements, RangeId, pb};
 use tokio::time::Instant;
 
 use super::config::{
@@ -25,7 +25,7 @@ use super::placement::{self, Gone, Health, Move, NodeView, RangeView, View, Why}
 use super::reporter::digest_of;
 use super::{Node, runtime};
 use crate::engine::KeySpan;
-use crate::range::{META_RANGE, Replica, errors, format_of, meta};
+use crate::range::{META_RANGE, Replica, errors, meta};
 
 /// What the leader of the meta range knows of moves.
 #[derive(Debug, Default)]
@@ -540,7 +540,6 @@ impl Node {
         meta: &Arc<Replica>,
         request: &pb::StandingRequest,
     ) -> Result<Answer, pb::RangeError> {
-        errors::require(Feature::Standings, format_of(&meta.state()))?;
         let node = NodeId(request.node_id);
         let stored = self.stored_nodes()?.into_iter().find(|n| n.node_id == node.0);
         let standing = stored.map(|stored| stored.standing());
@@ -601,7 +600,6 @@ impl Node {
             Pause::Resume => false,
         };
         if moves_paused != settings.moves_paused {
-            errors::require(Feature::PausedMoves, format_of(&meta.state()))?;
             let settings = Some(pb::ClusterSettings { moves_paused });
             let command = Command::SetCluster(pb::SetClusterCommand { settings });
             meta.replicate_own(command, Instant::now() + STEP_TIMEOUT).await?;

@@ -134,10 +134,11 @@ impl Node {
         let opened = opened.ok_or_else(|| OpenError::System("opening panicked".into()))??;
         let log = opened.log.clone();
         let known = Identity::open(&*log, config.newest_format)?;
-        if let Some(found) = known.as_ref().map(|identity| identity.format)
-            && found > config.accepted_format()
-        {
-            return Err(OpenError::FormatPassed { found, held: config.accepted_format() });
+        if let Some(found) = known.as_ref().map(|identity| identity.format) {
+            if found > config.accepted_format() {
+                return Err(OpenError::FormatPassed { found, held: config.accepted_format() });
+            }
+            releases::check_hold(&config, found)?;
         }
         // Rule T3: what was served before the restart is below this bound.
         let floor = match Bug::ClockBoundForgotten.is_injected() {
@@ -227,6 +228,7 @@ impl Node {
             membership: Membership::default(),
             meta_leader: AtomicU64::new(0),
             format: AtomicU32::new(OLDEST_FORMAT),
+            origin_format: AtomicU32::new(0),
             sweeping: Rounds::default(),
             asking: Rounds::default(),
             stopping: AtomicBool::new(false),
@@ -239,6 +241,7 @@ impl Node {
             saving: tokio::sync::Mutex::default(),
             readiness: Default::default(),
         });
+        node.folder_has_format(node.identity.format);
         node.connector.adopt(&[node.info()]);
         let weak: Weak<Self> = Arc::downgrade(&node);
         node.connector.set_own(weak.clone());
@@ -273,9 +276,7 @@ impl Node {
             };
             let state = pb::RangeState {
                 descriptor: Some(descriptor),
-                format: Some(self.config.accepted_format())
-                    .filter(|format| *format > OLDEST_FORMAT)
-                    .unwrap_or_default(),
+                format: self.config.accepted_format(),
                 ..pb::RangeState::default()
             };
             let created = self.raft.create_group(state).await;
@@ -340,7 +341,6 @@ fn start_driver(
         true => driver.run_as_tasks(),
         false => driver.run_on_threads(&runtime).map_err(|e| OpenError::System(e.to_string()))?,
     };
-    releases::folder_has_format(&running.handle(), identity.format);
     if let Some(disk) = &opened.disk {
         running.handle().watch_disk(disk.clone());
     }
@@ -365,10 +365,7 @@ fn agreed(config: &NodeConfig, cluster: Duration) -> Result<Duration, OpenError>
 }
 
 fn offset_of(joined: &pb::JoinResponse) -> Duration {
-    match joined.max_clock_offset_us {
-        0 => MAX_CLOCK_OFFSET,
-        us => Duration::from_micros(us),
-    }
+    Duration::from_micros(joined.max_clock_offset_us)
 }
 
 /// Gives an empty folder an identity.
@@ -385,8 +382,8 @@ async fn begin(
             succession::store(&*opened.log, succession::predecessors(&joined, &config.rpc_addr))?;
             let max_offset = offset_of(&joined);
             agreed(config, max_offset)?;
-            let format = joined.format.max(OLDEST_FORMAT);
-            Identity::new(format, &joined.cluster_id, NodeId(joined.node_id), false, max_offset)
+            let node = NodeId(joined.node_id);
+            Identity::new(joined.format, &joined.cluster_id, node, false, max_offset)
         }
         Start::Bootstrap | Start::Join(_) => {
             let cluster_id = runtime::cluster_id(config.seed);
@@ -454,7 +451,7 @@ async fn join(
     loop {
         let mut whys = Vec::new();
         for (name, node) in seed_nodes(config, seeds) {
-            if let Err(why) = releases::check_seed(&name, &*node).await? {
+            if let Err(why) = releases::check_seed(config, &name, &*node).await? {
                 whys.push(format!("{name}: {why}"));
                 continue;
             }
@@ -479,7 +476,6 @@ async fn ask_to_join(
 ) -> Result<pb::JoinResponse, String> {
     let request = pb::JoinRequest {
         node: Some(info.clone()),
-        format_version: OLDEST_FORMAT,
         newest_format: config.accepted_format(),
         max_clock_offset_us: config.max_clock_offset.map_or(0, identity::clock_offset_us),
     };

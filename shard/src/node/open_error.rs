@@ -47,6 +47,18 @@ pub enum OpenError {
         /// The value that the node was started with.
         held: u32,
     },
+    /// The format cannot be held, because the cluster would never serve.
+    #[error(
+        "the data has format {found}, and this release serves it only after a rise to format \
+         {}, which --max-format {held} would prevent. Leave the setting out",
+        quorate_proto::JUMP_FORMAT
+    )]
+    JumpHeld {
+        /// In the folder, or in the cluster that the node would join.
+        found: u32,
+        /// The value that the node was started with.
+        held: u32,
+    },
     /// Another process already runs as this node: one of the two folders is a copy.
     #[error(
         "{node} runs already, at {addr}: one of the two folders is a copy of the other. Stop one \

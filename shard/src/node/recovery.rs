@@ -170,6 +170,7 @@ impl Node {
                 last_term: group.last_term,
                 bytes: group.state.bytes,
                 format: group.state.format,
+                origin_format: group.state.origin_format,
                 is_frozen: group.state.frozen.is_some(),
                 descriptor: group.state.descriptor,
             });

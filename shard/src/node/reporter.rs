@@ -120,8 +120,8 @@ impl Node {
         self.ranges.metrics.ranges_reported.fetch_add(ranges, std::sync::atomic::Ordering::Relaxed);
         match self.at_meta(Ask::Report(request), false, Instant::now() + STEP_TIMEOUT).await {
             Ok(Answer::Report(answer)) => {
+                self.observe_format(answer.format, answer.origin_format);
                 *self.loads.lock() = answer.loads;
-                self.observe_format(answer.format);
                 self.membership.update(self.id(), &answer.nodes);
                 self.learn(&answer.nodes).await;
                 Some(answer.led_digest)

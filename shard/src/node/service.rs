@@ -371,7 +371,7 @@ impl Node {
         };
         let range = replica.descriptor();
         // The ranges of a shard group stay spread over the nodes. Others follow their clients.
-        if version == 0 || quorate_txn::keys::Bucket::of(&range.start).is_some() {
+        if quorate_txn::keys::Bucket::of(&range.start).is_some() {
             replica.uses.note(super::leads::FORWARDED);
         } else if let Some(costs) = &response.costs {
             replica.uses.pass_on(self.id(), origin, costs.ranges + u64::from(costs.has_writes));

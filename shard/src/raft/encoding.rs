@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use protobuf::Message as _;
-use quorate_proto::{Feature, pb};
+use quorate_proto::pb;
 use raft::eraftpb::Message;
 
 use super::config::FRAME_BYTES_MAX;
@@ -10,10 +10,10 @@ use super::config::FRAME_BYTES_MAX;
 /// A message of this size takes most of its frame.
 const SLICED_BYTES_MIN: usize = FRAME_BYTES_MAX / 2;
 
-/// Moves the data of a large message's entries out of it, if a range of this format may.
-pub(super) fn take_entry_data(message: &mut Message, format: u32) -> Vec<Bytes> {
+/// Moves the data of a large message's entries out of it.
+pub(super) fn take_entry_data(message: &mut Message) -> Vec<Bytes> {
     let is_large = message.entries.iter().any(|entry| entry.data.len() >= SLICED_BYTES_MIN);
-    match is_large && Feature::SlicedEntries.is_in(format) {
+    match is_large {
         true => message.entries.iter_mut().map(|entry| std::mem::take(&mut entry.data)).collect(),
         false => Vec::new(),
     }
@@ -35,17 +35,16 @@ pub(super) fn parse(envelope: &pb::RaftMessage) -> Option<Message> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::NEWEST_FORMAT;
     use raft::eraftpb::Entry;
 
     use super::*;
 
     /// How often the data of an entry is copied between the two logs.
-    fn copies(bytes: usize, format: u32) -> usize {
+    fn copies(bytes: usize) -> usize {
         let entry = |bytes| Entry { data: vec![7; bytes].into(), ..Default::default() };
         let sent = Message { entries: vec![entry(bytes), entry(0)].into(), ..Default::default() };
         let mut rest = sent.clone();
-        let entry_data = take_entry_data(&mut rest, format);
+        let entry_data = take_entry_data(&mut rest);
         let message = Bytes::from(rest.write_to_bytes().expect("it has no required fields"));
         let envelope = pb::RaftMessage { message, entry_data, ..Default::default() };
         let received = parse(&envelope).expect("it is whole");
@@ -57,8 +56,7 @@ mod tests {
 
     #[test]
     fn only_a_large_entry_travels_as_a_slice() {
-        assert_eq!(copies(100, NEWEST_FORMAT), 2);
-        assert_eq!(copies(SLICED_BYTES_MIN, Feature::SlicedEntries.format() - 1), 1);
-        assert_eq!(copies(SLICED_BYTES_MIN, NEWEST_FORMAT), 0);
+        assert_eq!(copies(100), 2);
+        assert_eq!(copies(SLICED_BYTES_MIN), 0);
     }
 }

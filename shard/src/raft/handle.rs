@@ -1,7 +1,7 @@
 //! [`RaftHandle`]: what the rest of a node asks of its workers.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -164,8 +164,8 @@ pub(crate) struct NodeShared {
     pub groups: RwLock<HashMap<RangeId, Arc<GroupShared>>>,
     pub bounds: Mutex<Bounds>,
     pub may_lead: AtomicBool,
-    /// Frames of release 0.1.0 and earlier ones are accepted (rule N6).
-    admits_earlier_releases: AtomicBool,
+    /// The format of the node's folder, which decides the releases that are accepted (rule N6).
+    folder_format: AtomicU32,
     /// Replicas that start now wait until they are admitted (rule N1).
     pub outside: AtomicBool,
     pub snapshots_sending: Mutex<usize>,
@@ -201,7 +201,7 @@ impl NodeShared {
             groups: RwLock::default(),
             bounds: Mutex::default(),
             may_lead: AtomicBool::new(true),
-            admits_earlier_releases: AtomicBool::new(false),
+            folder_format: AtomicU32::new(0),
             outside,
             snapshots_sending: Mutex::new(0),
             last_flush: Mutex::default(),
@@ -472,14 +472,21 @@ impl RaftHandle {
         self.shared.disks.read().clone()
     }
 
-    /// Accepts release 0.1.0 and earlier ones from now on (rule N6).
-    pub fn admit_earlier_releases(&self) {
-        self.shared.admits_earlier_releases.store(true, Ordering::SeqCst);
+    /// Records the format that the node's folder has now.
+    pub fn note_folder_format(&self, format: u32) {
+        self.shared.folder_format.fetch_max(format, Ordering::SeqCst);
     }
 
-    /// Whether a sender that reports this `known_format` runs a release that is accepted.
+    /// The format of the node's folder.
+    pub fn folder_format(&self) -> u32 {
+        self.shared.folder_format.load(Ordering::SeqCst)
+    }
+
+    /// Whether a sender that reports this `known_format` runs a release that is accepted (rule N6).
     pub fn admits_release(&self, known_format: u32) -> bool {
-        known_format != 0 || self.shared.admits_earlier_releases.load(Ordering::SeqCst)
+        use quorate_proto::{JUMP_FORMAT, MIXED_FORMAT_MIN};
+        let may_mix = (MIXED_FORMAT_MIN..JUMP_FORMAT).contains(&self.folder_format());
+        known_format >= if may_mix { MIXED_FORMAT_MIN } else { JUMP_FORMAT }
     }
 
     /// A frame from another node: refused if it is of another cluster or its clock is too far
@@ -492,7 +499,7 @@ impl RaftHandle {
         }
         let from = NodeId(frame.from_node);
         if !self.admits_release(frame.known_format) {
-            tracing::debug!(%from, "a Raft frame of an earlier release was refused");
+            tracing::debug!(%from, "a Raft frame was refused: its release is too old");
             return;
         }
         if let Some(incarnations) = &shared.deps.incarnations

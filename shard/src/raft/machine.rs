@@ -234,6 +234,9 @@ pub enum ProposeError {
     /// The leader but not serving yet (rules L2, L3), or no longer (a transfer is under way).
     #[error("the leader does not serve at the moment")]
     NotYet,
+    /// The range takes no such command until its format has risen (rule N3).
+    #[error("the range has not risen to the cluster's format yet")]
+    OldFormat,
     /// Too much is waiting to be committed.
     #[error("too many proposals are waiting")]
     Busy,

@@ -58,11 +58,13 @@ impl Worker {
 fn recovered_state(
     engine: &dyn Engine,
     range: &pb::RecoveredRange,
-    format: u32,
+    plan: &pb::RecoveryPlan,
 ) -> Result<pb::RangeState, String> {
     let descriptor = range.descriptor.clone().unwrap_or_default();
     let (applied_index, applied_term) = (INITIAL_INDEX, INITIAL_TERM);
-    let mut state = pb::RangeState { applied_index, applied_term, format, ..Default::default() };
+    let pb::RecoveryPlan { format, origin_format, .. } = *plan;
+    let mut state =
+        pb::RangeState { applied_index, applied_term, format, origin_format, ..Default::default() };
     if let Some(source) = range.source.as_ref().and_then(|source| source.descriptor.as_ref()) {
         let key = local::range_state_key(RangeId(source.range_id));
         let stored = engine.snapshot().get(Cf::Local, &key).map_err(|e| e.to_string())?;
@@ -103,8 +105,7 @@ pub fn apply_plan(
             let is_here =
                 |descriptor: &&pb::RangeDescriptor| super::peer_on(descriptor, node).is_some();
             let Some(descriptor) = range.descriptor.as_ref().filter(is_here) else { continue };
-            let (id, state) =
-                (RangeId(descriptor.range_id), recovered_state(engine, range, plan.format)?);
+            let (id, state) = (RangeId(descriptor.range_id), recovered_state(engine, range, plan)?);
             let (index, term) = (state.applied_index, state.applied_term);
             let voted = log.hard_state(id).map_err(|e| e.to_string())?.unwrap_or_default().term;
             logs.reset(id, Truncated { index, term });

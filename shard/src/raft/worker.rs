@@ -433,7 +433,7 @@ impl Worker {
                 }
                 _ => {}
             }
-            let entry_data = take_entry_data(&mut message, group.state.format);
+            let entry_data = take_entry_data(&mut message);
             let Ok(bytes) = message.write_to_bytes() else { continue };
             let Some((node, envelope)) = group.envelope(message.to, bytes) else { continue };
             let envelope = pb::RaftMessage { entry_data, ..envelope };

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Feature, NodeId, PeerId, Timestamp, pb};
+use quorate_proto::{NodeId, PeerId, Timestamp, must_rise, pb};
 use quorate_txn::config::TXN_FLOOR_LAG_MIN;
 use quorate_txn::injected_bugs::Bug;
 use tokio::time::Instant;
 
 use super::config::{BOUND_BYTES, CHANGE_RETRY};
 use super::errors::{self, Outcome};
-use super::replica::{Replica, format_of, version_of};
+use super::replica::{Replica, version_of};
 use super::requests::now;
 use crate::engine::KeySpan;
-use crate::raft::{ChangeError, RaftHandle, ReplicaChange};
+use crate::raft::{ChangeError, ProposeError, RaftHandle, ReplicaChange};
 
 /// The next step from the current replicas to the wanted ones.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,13 +35,9 @@ enum Step {
 /// A range with fewer voters survives no failure before or after a replacement.
 const JOINT_VOTERS_MIN: usize = 3;
 
-/// Adds before it removes, so that the number of voters never falls below what it was. With
-/// `has_joint_changes`, it does not rise either when one replaces another (rule L8).
-fn next_step(
-    range: &pb::RangeDescriptor,
-    wanted: &[u64],
-    (this_node, has_joint_changes): (NodeId, bool),
-) -> Step {
+/// Adds before it removes, so that the number of voters never falls below what it was. It does not
+/// rise either when one replaces another (rule L8).
+fn next_step(range: &pb::RangeDescriptor, wanted: &[u64], this_node: NodeId) -> Step {
     if range.is_joint() {
         return Step::LeaveJoint;
     }
@@ -55,7 +51,8 @@ fn next_step(
     let successors = wanted.iter().filter(|node| on(node).is_some_and(pb::Replica::votes));
     let successors = successors.copied().map(NodeId).collect();
     let voters = range.voters().count();
-    let replaces = has_joint_changes && voters >= JOINT_VOTERS_MIN.max(wanted.len());
+    let replaces =
+        voters >= JOINT_VOTERS_MIN.max(wanted.len()) && !Bug::PromotedAlone.is_injected();
     for node in wanted {
         match on(node) {
             None => return Step::Add(NodeId(*node)),
@@ -140,10 +137,8 @@ impl Replica {
                 key: request.key.clone(),
                 right_range_id: first,
                 right_peer_ids: (first + 1..=first + peers).collect(),
-                apart: !request.by_itself && Feature::Merges.is_in(format_of(&core.state)),
-                right_bytes: Feature::MeasuredSplits
-                    .is_in(format_of(&core.state))
-                    .then_some(right_bytes),
+                apart: !request.by_itself,
+                right_bytes: Some(right_bytes),
                 left_bytes,
             });
             let proposed = self.propose(&mut core, term, None, body);
@@ -207,10 +202,11 @@ impl Replica {
             if conf(&applied) > conf(&descriptor) {
                 descriptor = applied;
             }
-            let has_joint_changes =
-                Feature::JointChanges.is_in(self.format()) && !Bug::PromotedAlone.is_injected();
-            let step =
-                next_step(&descriptor, &request.node_ids, (self.node.id(), has_joint_changes));
+            let step = next_step(&descriptor, &request.node_ids, self.node.id());
+            // Rule N3: the release of the range's format may not know joint changes.
+            if matches!(step, Step::Replace(..)) && must_rise(self.format()) {
+                return Err(errors::not_proposed(self.range, ProposeError::OldFormat));
+            }
             if step == Step::Done {
                 let descriptor = Some(descriptor);
                 return Ok(Answer::ChangeReplicas(pb::ChangeReplicasResponse { descriptor }));
@@ -327,7 +323,7 @@ mod tests {
 
     #[test]
     fn replicas_are_added_and_promoted_before_any_is_removed() {
-        let this_node = (NodeId(1), true);
+        let this_node = NodeId(1);
         let start = descriptor(&[(1, 10, true), (2, 11, true)]);
         assert_eq!(next_step(&start, &[1, 3], this_node), Step::Add(NodeId(3)));
         let added = descriptor(&[(1, 10, true), (2, 11, true), (3, 12, false)]);
@@ -337,16 +333,15 @@ mod tests {
         assert_eq!(next_step(&voting, &[1, 2, 3], this_node), Step::Done);
         let last = descriptor(&[(1, 10, true), (3, 12, true)]);
         assert_eq!(next_step(&last, &[3], this_node), Step::LeadElsewhere(vec![NodeId(3)], None));
-        assert_eq!(next_step(&last, &[3], (NodeId(3), true)), Step::Remove(PeerId(10)));
+        assert_eq!(next_step(&last, &[3], NodeId(3)), Step::Remove(PeerId(10)));
     }
 
     #[test]
     fn one_of_three_voters_is_replaced_in_one_change() {
-        let leader = (NodeId(1), true);
+        let leader = NodeId(1);
         let mut range = descriptor(&[(1, 10, true), (2, 11, true), (3, 12, true), (4, 13, false)]);
         let replace = Step::Replace(PeerId(13), vec![PeerId(12)]);
         assert_eq!(next_step(&range, &[1, 2, 4], leader), replace);
-        assert_eq!(next_step(&range, &[1, 2, 4], (NodeId(1), false)), Step::Promote(PeerId(13)));
         assert_eq!(next_step(&range, &[1, 2, 3, 4], leader), Step::Promote(PeerId(13)));
         let transfer = Step::LeadElsewhere(vec![NodeId(2), NodeId(3)], Some(PeerId(13)));
         assert_eq!(next_step(&range, &[4, 2, 3], leader), transfer);

@@ -121,7 +121,7 @@ impl Replica {
                 first_piece(&*self.node.engine.snapshot(), KeySpan::new(start, last.clone()));
             let KeySpan { start, end } = piece.map_err(|why| errors::invalid(why.to_string()))?;
             let piece = pb::ChecksumRequest { start, end: end.clone(), each_key: request.each_key };
-            // A release that knows no checksums applies only this body, which raises nothing.
+            // The entry only carries the checksum, so its body raises nothing.
             let body = Some(Command::RaiseFloors(pb::RaiseFloorsCommand::default()));
             let command = pb::Command { term, body, checksum: Some(piece), ..Default::default() };
             let waiter = self.propose_command(&mut self.core.lock(), None, command)?;

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Feature, Timestamp, TxnId, pb};
+use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{TABLE_TAG, plain};
 use quorate_txn::state::Verdict;
 use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
-use super::replica::{Replica, format_of};
+use super::replica::Replica;
 use crate::engine::{Batch, Cf, EngineError, EngineSnapshot, KeySpan, local};
 
 /// The families that a command clears. Locks and records stay for their transactions.
@@ -54,7 +54,7 @@ impl Replica {
         let is_due = self.cluster()?.safe_point_max(&self.span())
             >= Timestamp(request.unused_since)
             || Bug::ClearedUnderReaders.is_injected();
-        if !(is_due || request.at_once) || !Feature::ClearedSpans.is_in(format_of(&self.state())) {
+        if !(is_due || request.at_once) {
             return answer(false);
         }
         // No lock arrives after the drop's barrier. So without locks no row can follow either.

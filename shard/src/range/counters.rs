@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use quorate_proto::pb;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Feature, pb};
 use quorate_txn::leader::ReadSet;
 use quorate_txn::leader::counters::{Counter, Drawing};
 use quorate_txn::state::Verdict;
 use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
-use super::replica::{Replica, format_of};
+use super::replica::Replica;
 use super::requests::Attempt;
 use crate::mvcc::EngineView;
 
@@ -52,11 +52,6 @@ impl Replica {
             let keys = ReadSet::Keys(std::slice::from_ref(&request.key));
             if let Some(wait) = self.enter(&core, epoch, keys)? {
                 return Ok(wait);
-            }
-            if !Feature::SequenceCounters.is_in(format_of(&core.state)) {
-                return Err(errors::unavailable(
-                    "the range has not adopted the format of counters",
-                ));
             }
             // Under the mutex: a key that left the lock table is visible in it (rule P1).
             let (rows, clock) = (self.node.engine.current(), &self.node.clock);

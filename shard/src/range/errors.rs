@@ -2,7 +2,7 @@
 
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body;
-use quorate_proto::{Feature, NodeId, RangeId, Timestamp, pb};
+use quorate_proto::{NodeId, RangeId, Timestamp, pb};
 
 use super::config::{RETRY_AFTER_MS, RETRY_NO_LEASE_MS};
 use crate::raft::{ChangeError, ProposeError};
@@ -67,15 +67,6 @@ pub fn too_old_a_release(format: u32, known: u32) -> pb::RangeError {
     ))
 }
 
-/// Rule N3: refuses what needs a feature that a range of this format lacks.
-///
-/// # Errors
-/// The range lacks it.
-pub fn require(feature: Feature, format: u32) -> Result<(), pb::RangeError> {
-    let why = || format!("the cluster does not have format {} yet: {feature}", feature.format());
-    feature.is_in(format).then_some(()).ok_or_else(|| invalid(why()))
-}
-
 /// Rule R4.
 pub fn too_old(read_ts: Timestamp, safe_point: Timestamp) -> pb::RangeError {
     pb::RangeError::new(
@@ -99,9 +90,10 @@ pub fn not_proposed(range: RangeId, why: ProposeError) -> pb::RangeError {
         ProposeError::TooLarge => {
             pb::RangeError::new(Kind::Invalid(pb::Invalid { is_too_large: true }), why.to_string())
         }
-        ProposeError::NotYet | ProposeError::Busy | ProposeError::Stopped => {
-            unavailable(format!("{range}: {why}"))
-        }
+        ProposeError::NotYet
+        | ProposeError::OldFormat
+        | ProposeError::Busy
+        | ProposeError::Stopped => unavailable(format!("{range}: {why}")),
     }
 }
 

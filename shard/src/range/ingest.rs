@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_proto::{Feature, Timestamp, pb};
+use quorate_proto::{Timestamp, pb};
 use quorate_txn::apply::{Floors, StateView};
 use quorate_txn::keys::{TABLE_TAG, plain};
 use quorate_txn::leader::LeaderState;
@@ -10,7 +10,7 @@ use quorate_txn::sorted_rows::{self, Rows};
 use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
-use super::replica::{Replica, format_of};
+use super::replica::Replica;
 use crate::engine::{Batch, Cf, Engine, EngineError};
 use crate::mvcc::encode_version;
 
@@ -58,9 +58,6 @@ impl Replica {
         else {
             return Err(errors::invalid("an ingestion has ascending keys of tables"));
         };
-        if !Feature::Ingestion.is_in(format_of(&self.core.lock().state)) {
-            return Err(errors::unavailable("the range has not adopted the format of ingestions"));
-        }
         self.check_room(request.rows.len() as u64)?;
         let admit = |leader: &mut LeaderState,
                      floors: &Floors,

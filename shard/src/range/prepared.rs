@@ -4,34 +4,25 @@ use std::sync::Arc;
 
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Feature, Timestamp, pb};
+use quorate_proto::{Timestamp, pb};
 use quorate_txn::apply::{Floors, StateView};
 use quorate_txn::leader::{LeaderState, ReadSet};
 use tokio::time::Instant;
 
-use super::errors::{self, Outcome};
+use super::errors::Outcome;
 use super::reads::Tried;
-use super::replica::{Replica, format_of};
+use super::replica::Replica;
 use super::requests::Attempt;
 use crate::engine::KeySpan;
 use crate::mvcc::EngineView;
 
 impl Replica {
-    /// Rule N3. The sender tries again, because the range adopts the cluster's format soon.
-    pub(super) fn check_prepared_format(&self) -> Result<(), pb::RangeError> {
-        match Feature::PreparedTransactions.is_in(format_of(&self.core.lock().state)) {
-            true => Ok(()),
-            false => Err(errors::unavailable("the range has not adopted the newest format")),
-        }
-    }
-
     pub(super) async fn store_row_locks(
         &self,
         epoch: Option<pb::Epoch>,
         request: pb::StoreRowLocksRequest,
         deadline: Instant,
     ) -> Outcome {
-        self.check_prepared_format()?;
         let keys = Vec::from_iter(request.locks.iter().map(|lock| lock.key.clone()));
         self.check_room(keys.iter().map(|key| key.len() as u64).sum())?;
         let command = Command::StoreRowLocks(request);
@@ -44,7 +35,6 @@ impl Replica {
         request: pb::PromiseRequest,
         deadline: Instant,
     ) -> Outcome {
-        self.check_prepared_format()?;
         let anchor = request.txn.as_ref().map(|txn| txn.anchor.clone()).unwrap_or_default();
         self.replicate(epoch, &[&anchor], Command::Promise(request), deadline).await
     }

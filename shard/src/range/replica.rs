@@ -146,6 +146,21 @@ pub(crate) fn format_of(state: &pb::RangeState) -> u32 {
     state.format.max(OLDEST_FORMAT)
 }
 
+/// Rule N3: whether a command must wait until the range has risen. The others lead to the rise, or
+/// end a merge, because a frozen range does not rise.
+fn awaits_rise(state: &pb::RangeState, command: &pb::Command) -> bool {
+    use pb::command::Body::{
+        Allocate, EndMerge, MetaReport, RaiseFormat, RegisterNode, SetStanding, Thaw,
+    };
+    let is_exempt = |body: &pb::command::Body| {
+        matches!(body, RaiseFormat(_) | EndMerge(_) | Thaw(_))
+            || matches!(body, Allocate(_) | MetaReport(_) | RegisterNode(_) | SetStanding(_))
+    };
+    quorate_proto::must_rise(state.format)
+        && !command.body.as_ref().is_some_and(is_exempt)
+        && !Bug::WrittenBeforeRise.is_injected()
+}
+
 /// The number that every change of bounds raises.
 pub(crate) fn version_of(descriptor: &pb::RangeDescriptor) -> u64 {
     descriptor.epoch.map_or(0, |epoch| epoch.version)
@@ -472,6 +487,7 @@ impl Replica {
         core.waiters.insert(token, Waiter { ticket, split, answer, _span: span });
         let data = command.encode_to_vec();
         let proposed = match self.node.raft() {
+            _ if awaits_rise(&core.state, &command) => Err(ProposeError::OldFormat),
             // A sole replica sends no entry: a later follower begins with a snapshot above it.
             _ if data.len() > ENTRY_BYTES_MAX && core.descriptor().replicas.len() > 1 => {
                 Err(ProposeError::TooLarge)

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Feature, Timestamp, TxnId, pb};
+use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_txn::apply::{Floors, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::leader::{Admission, LeaderState};
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::built_files::Admitted;
 use super::errors::{self, Outcome};
-use super::replica::{Core, Replica, floors_of, format_of, span_of};
+use super::replica::{Core, Replica, floors_of, span_of};
 use super::requests::{Attempt, now};
 use crate::engine::View;
 use crate::mvcc::EngineView;
@@ -63,16 +63,8 @@ impl Replica {
         let _charged = self.admit_to_disks(&request.writes, request.is_part)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         if request.is_part {
-            let needed =
-                if request.reserved_bytes > 0 { Feature::LargeCommits } else { Feature::Parts };
-            if !needed.is_in(format_of(&self.core.lock().state)) {
-                return Err(errors::unavailable("the range has not adopted the format of parts"));
-            }
             // Admission checks that the other keys lie between these two.
             keys = keys.first().into_iter().chain(keys.last()).copied().collect();
-        }
-        if request.is_pushable {
-            self.check_prepared_format()?;
         }
         if request.record() != pb::RecordKind::NoRecord {
             // The record is kept where the anchor is.
@@ -92,15 +84,9 @@ impl Replica {
     pub(crate) async fn commit(
         self: &Arc<Self>,
         epoch: Option<pb::Epoch>,
-        mut request: pb::CommitRequest,
+        request: pb::CommitRequest,
         deadline: Instant,
     ) -> Outcome {
-        if !request.checks.is_empty()
-            && !Feature::PresenceChecks.is_in(format_of(&self.core.lock().state))
-        {
-            // Replicas of an older release would decide otherwise (rule N3).
-            request.checks.iter_mut().for_each(|check| check.present = false);
-        }
         if let Some(declined) = self.decline_if_long(&request)? {
             return Ok(declined);
         }
@@ -172,9 +158,7 @@ impl Replica {
         let mut clock = || node.clock.now();
         let admission = admit(leader, &floors, &view, &mut clock).map_err(|e| self.broken(&e))?;
         match admission {
-            Admission::Propose { ticket, body: Command::Ingest(command) }
-                if Feature::BuiltFiles.is_in(format_of(&core.state)) =>
-            {
+            Admission::Propose { ticket, body: Command::Ingest(command) } => {
                 let replica = self.clone();
                 let version = core.version();
                 let admitted = Admitted { replica, term, version, ticket: Some(ticket), command };
@@ -337,7 +321,6 @@ impl Replica {
         deadline: Instant,
     ) -> Outcome {
         let pb::ResolveRequest { txn_id, mut keys, verdict, ingests } = request;
-        let ingests = ingests && Feature::LargeCommits.is_in(format_of(&self.core.lock().state));
         let resolve = async |keys: Vec<Bytes>| {
             let command =
                 pb::ResolveCommand { txn_id: txn_id.clone(), keys: keys.clone(), verdict, ingests };

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_proto::{Feature, NEWEST_FORMAT};
+use quorate_proto::{MIXED_FORMAT_MIN, NEWEST_FORMAT};
 
 use super::machine::Machine;
 use super::run::until;
 use super::runtime;
 
-/// The format that is held. The next one changes how replicas store what they apply.
-pub(super) const HELD: u32 = Feature::Differences.format() - 1;
+/// The format that is held. It is the oldest that serves.
+pub(super) const HELD: u32 = MIXED_FORMAT_MIN;
 
 /// Restarts one node after the other within this time, unless it has crashed before.
 pub(super) async fn release_holds(machines: Vec<Arc<Machine>>, within: Duration) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_proto::{Feature, pb};
+use quorate_proto::pb;
 use quorate_shard::engine::KeySpan;
 use quorate_txn::keys::Pretty;
 
@@ -50,10 +50,8 @@ pub fn look(machines: &[Arc<Machine>], trace: &Trace, findings: &mut Findings) {
             if replica.serves() {
                 holders.push(Holder { node: up.node.id(), descriptor: descriptor.clone() });
             }
-            if Feature::JointChanges.is_in(replica.format()) {
-                let changes = findings.members.entry(descriptor.range_id).or_default();
-                changes.note(&descriptor, COPIES).unwrap_or_else(|why| trace.violation(why));
-            }
+            let changes = findings.members.entry(descriptor.range_id).or_default();
+            changes.note(&descriptor, COPIES).unwrap_or_else(|why| trace.violation(why));
             let known = newest.entry(descriptor.range_id).or_default();
             if version(known) < version(&descriptor) {
                 *known = descriptor;

@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_proto::NEWEST_FORMAT;
+use quorate_proto::{Feature, NEWEST_FORMAT};
 use quorate_tests::cluster::{self, Cluster, Options};
 use quorate_tests::process::wait_until_async;
 use quorate_tests::{bank, permit};
@@ -51,24 +51,38 @@ async fn a_held_format_refuses_newer_features_until_the_node_restarts_without_it
     let _permit = permit::light().await;
     let mut options = Options::replicated(1, 1);
     let plain = options.args.clone();
-    options.args.extend(["--max-format", "22"].map(String::from));
+    options.args.extend(["--max-format", "45"].map(String::from));
     let mut cluster = Cluster::start(options).await;
     let status = output_of(&["admin", "status", "--rpc-addr", cluster.rpc_addr(0)]);
-    assert!(status.contains("storage format 22; node 1 has --max-format 22"), "{status}");
+    assert!(status.contains("storage format 45; node 1 has --max-format 45"), "{status}");
 
-    let policy = "CREATE POLICY p ON t USING (n > 0)";
+    let newer = "CREATE DATABASE ascii_only LOCALE 'C' TEMPLATE template0";
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
-    client.batch_execute("CREATE TABLE t (n int)").await.expect("format 1 has tables");
-    let refused = client.batch_execute(policy).await.expect_err(policy);
+    client.batch_execute("CREATE TABLE t (n int)").await.expect("format 45 has tables");
+    let refused = client.batch_execute(newer).await.expect_err(newer);
     let refused = refused.as_db_error().expect("the server's error");
     assert_eq!(refused.code().code(), "55000");
-    assert_eq!(refused.detail(), Some("That format is needed for row-level security."));
+    let detail = format!("That format is needed for {}.", Feature::ByteLocales);
+    assert_eq!(refused.detail(), Some(detail.as_str()));
     assert!(refused.hint().is_some_and(|hint| hint.contains("without --max-format")));
 
     assert!(cluster.terminate(0).success());
     cluster.restart_with(0, plain);
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
-    client.batch_execute(policy).await.expect("it waits for the format");
+    client.batch_execute(newer).await.expect("it waits for the format");
+}
+
+#[test]
+fn a_format_that_does_not_serve_cannot_be_held() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let data = folder.path().join("data");
+    let mut start = Command::new(cluster::binary());
+    start.args(["start", "--bootstrap", "--max-format", "44", "--data-dir"]).arg(&data);
+    start.args(["--sql-addr", "127.0.0.1:0", "--rpc-addr", "127.0.0.1:0"]);
+    let output = start.output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("at least 45"), "{said}");
+    assert!(!data.exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

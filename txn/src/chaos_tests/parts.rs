@@ -30,7 +30,6 @@ impl World {
             part_bytes: usize::MAX,
             reserved_bytes_min: None,
             parts_per_file: self.rng.percent(50).then_some(2),
-            prechecks: true,
         });
         Machine::InParts(Box::new(coordinator), Unsent { writes: plan.writes, checks: plan.checks })
     }

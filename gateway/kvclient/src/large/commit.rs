@@ -70,8 +70,7 @@ impl KvClient {
     pub(crate) async fn commit_in_parts(self: &Arc<Self>, intent: Intent) -> SqlResult<Outcome> {
         let Intent { id, writes, spilled, checks, start, lock_owner, who, .. } = intent;
         let limits = self.large.limits();
-        let ingests =
-            intent.has_large_commits && intent.bytes >= INGESTED_FILES_MIN * limits.file_bytes;
+        let ingests = intent.bytes >= INGESTED_FILES_MIN * limits.file_bytes;
         let (client, outcome) = oneshot::channel();
         let commit = Arc::new(Commit {
             kv: self.clone(),
@@ -95,7 +94,6 @@ impl KvClient {
             part_bytes: limits.part_bytes,
             reserved_bytes_min: ingests.then_some(limits.file_bytes / FILE_SHARE_MIN),
             parts_per_file: ingests.then_some((limits.file_bytes / limits.part_bytes).max(2)),
-            prechecks: intent.has_large_commits,
         };
         // The parts, the seal, the verdict and the resolves.
         intent.counters.consensus_rounds.fetch_add(4, Ordering::Relaxed);

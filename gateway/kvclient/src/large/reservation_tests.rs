@@ -50,7 +50,7 @@ fn write_rows(txn: &Txn) {
 fn load(kv: &Arc<KvClient>) -> JoinHandle<SqlResult<()>> {
     let txn = Txn::begin(kv.clone(), true);
     write_rows(&txn);
-    let intent = crate::intent::Intent { has_large_commits: true, ..txn.intent().unwrap() };
+    let intent = txn.intent().unwrap();
     let kv = kv.clone();
     tokio::spawn(async move { kv.commit(intent).await.map(drop) })
 }
@@ -204,9 +204,8 @@ async fn stalled_children(
         txn.write(WriteOp::insert(vec![b'c', row], "child")).unwrap();
         txn.keep_present(key(4 * row)).unwrap();
     }
-    let mut intent = txn.intent().unwrap();
+    let intent = txn.intent().unwrap();
     assert!(intent.parents.is_some() && intent.checks.len() < 3, "the parents have spilled");
-    intent.has_large_commits = true;
     let has_stalled = Arc::new(std::sync::atomic::AtomicBool::new(false));
     node.set_fault(Some(Box::new({
         let has_stalled = has_stalled.clone();

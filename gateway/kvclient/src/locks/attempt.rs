@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_catalog::kv::LockWait;
-use quorate_proto::pb::{self, range_response};
+use quorate_proto::pb::range_response;
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::{Locked, Locks, ROWS_LOCKED_MAX, Wanted};
@@ -100,8 +100,7 @@ impl Locks {
             let wanted = &sets[place].1;
             let is_refused =
                 |key: &Bytes| locked.skipped.contains(key) || locked.unneeded.contains(key);
-            let is_understood = locked.is_heeded || wanted.purpose == pb::LockPurpose::Rows;
-            if !attempt.forget(is_refused).is_empty() || !is_understood {
+            if !attempt.forget(is_refused).is_empty() {
                 return None;
             }
             self.got(keys, (wanted, false), locked, &mut found[place]);

@@ -179,7 +179,6 @@ impl Locks {
     pub fn held_throughout(&self, key: &Bytes, sequence: u64) -> pb::ReadCheck {
         let grant = self.owner.state.lock().grants.get(key).copied();
         let unbroken = grant.filter(|grant| grant.regained <= sequence);
-        // A leader of an earlier release does not reveal a break, so `checked` may be past one.
         let since = unbroken.map(|grant| grant.checked.min(sequence.max(grant.acquired)));
         // No request has the number zero.
         self.held_since(key.clone(), since.unwrap_or(0))
@@ -244,7 +243,6 @@ impl Locks {
     }
 
     /// Checks a leader's answer when it arrives, and returns a lock that it has granted too late.
-    /// Earlier releases do not say since when they have had a lock.
     fn check_grants(
         &self,
         asked: &[(Bytes, Grant)],
@@ -263,7 +261,7 @@ impl Locks {
             }
             grant.safe_until = sent_at + ADVISORY_CLAIM_TIME;
             grant.checked = grant.checked.max(since);
-            if is_regained && !held_since.is_empty() {
+            if is_regained {
                 grant.regained = next;
                 state.sequence = next;
             }

@@ -72,6 +72,8 @@ pub struct FakeNode {
     pub old_route: Mutex<Option<pb::RangeRoute>>,
     /// The format of the cluster.
     pub format: std::sync::atomic::AtomicU32,
+    /// The format that the cluster has jumped from, or 0.
+    pub origin_format: std::sync::atomic::AtomicU32,
     next_id: Mutex<u64>,
 }
 
@@ -101,6 +103,7 @@ impl FakeNode {
             log: Mutex::new(Vec::new()),
             old_route: Mutex::new(None),
             format: quorate_proto::NEWEST_FORMAT.into(),
+            origin_format: 0.into(),
             next_id: Mutex::new(100),
         })
     }
@@ -343,7 +346,9 @@ impl FakeNode {
                 let node = |id: &u64| pb::NodeInfo { node_id: *id, ..Default::default() };
                 let nodes = self.registered.lock().iter().map(node).collect();
                 let format = self.format.load(std::sync::atomic::Ordering::Relaxed);
-                let report = pb::ReportResponse { nodes, format, ..Default::default() };
+                let origin_format = self.origin_format.load(std::sync::atomic::Ordering::Relaxed);
+                let report =
+                    pb::ReportResponse { nodes, format, origin_format, ..Default::default() };
                 node_response::Body::Report(report)
             }
             node_request::Body::Status(_) => node_response::Body::Status(self.status()),

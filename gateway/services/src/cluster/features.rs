@@ -1,14 +1,14 @@
 //! The gateway's one check of the cluster's format (rule N3): nothing is stored that some node
 //! could not read.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::{Feature, NEWEST_FORMAT, NodeId, pb};
+use quorate_proto::{Feature, NEWEST_FORMAT, NodeId, must_rise, pb};
 
 use super::Cluster;
 use crate::config::{FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT, FORMAT_TIMEOUT_WHILE_SILENT};
@@ -78,7 +78,8 @@ impl Cluster {
         let clock = self.kv.clock();
         let began = clock.monotonic();
         while !self.has(feature).await? {
-            let obstacle = self.obstacle_to(feature).await?;
+            let obstacle =
+                self.obstacles_to(feature, self.members().await?).await.into_iter().min();
             if clock.monotonic() >= began + obstacle.map_or(FORMAT_TIMEOUT, Obstacle::patience) {
                 let message = format!("the cluster does not have format {} yet", feature.format());
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
@@ -90,23 +91,38 @@ impl Cluster {
         Ok(())
     }
 
-    /// The prepared transactions. A cluster without their format has none, and cannot list them.
+    /// The format that the cluster has jumped from; `None` if it never has. The answer is final,
+    /// and only the first one takes a request.
     ///
     /// # Errors
-    /// As for any read.
-    pub async fn prepared_transactions(&self) -> Result<Vec<Prepared>, SqlError> {
-        match self.has(Feature::PreparedTransactions).await? {
-            true => self.kv.list_prepared().await,
-            false => Ok(Vec::new()),
+    /// `57P03` while the cluster has not jumped yet, with the nodes that are in the way.
+    pub async fn origin_format(&self) -> Result<Option<u32>, SqlError> {
+        if must_rise(self.format.load(Ordering::SeqCst)) {
+            let report = self.report().await?;
+            if must_rise(report.format) {
+                return Err(self.not_risen(&report).await);
+            }
         }
+        Ok(Some(self.origin_format.load(Ordering::SeqCst)).filter(|format| *format != 0))
     }
 
-    /// Whether every node answers that it takes the format of a feature.
-    pub(crate) async fn will_have(&self, feature: Feature) -> bool {
-        matches!(self.obstacle_to(feature).await, Ok(None))
+    async fn not_risen(&self, report: &pb::ReportResponse) -> SqlError {
+        let mut nodes = self.adopt_members(report);
+        for node in report.nodes.iter().filter(|n| n.standing() == pb::NodeStanding::Leaving) {
+            nodes.remove(&NodeId(node.node_id));
+        }
+        let obstacles = self.obstacles_to(Feature::CatalogLevel, nodes).await;
+        let hints = Vec::from_iter(obstacles.into_iter().map(Obstacle::hint)).join(" ");
+        let message = format!(
+            "the cluster is being upgraded from format {}, and serves once all nodes run this \
+             release. {}",
+            report.format,
+            if hints.is_empty() { "Try again." } else { hints.as_str() }
+        );
+        SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
     }
 
-    async fn obstacle_to(&self, feature: Feature) -> Result<Option<Obstacle>, SqlError> {
+    async fn obstacles_to(&self, feature: Feature, nodes: BTreeSet<NodeId>) -> Vec<Obstacle> {
         let request = pb::StatusRequest { ranges: false };
         let ask =
             async |node| match self.ask_status(node, request, FORMAT_TIMEOUT_WHILE_SILENT).await {
@@ -119,6 +135,6 @@ impl Cluster {
                 }
                 Some(_) => None,
             };
-        Ok(join_all(self.members().await?.into_iter().map(ask)).await.into_iter().flatten().min())
+        join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 }

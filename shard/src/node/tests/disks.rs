@@ -105,7 +105,7 @@ async fn a_full_node_gives_up_the_rows_of_a_cleared_range() {
     cluster.stop().await;
 }
 
-/// As under a leader of an older release, which does not know of the follower's disk.
+/// As under a leader that does not know yet of the follower's disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_without_room_drops_entries_by_itself() {
     let (cluster, spaces) = cluster().await;

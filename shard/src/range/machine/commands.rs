@@ -301,6 +301,7 @@ impl Machine {
         descriptor.epoch = Some(epoch);
         state.descriptor = Some(descriptor);
         state.format = raise.format;
+        state.origin_format = state.origin_format.max(raise.origin_format);
         Ok(Work { news: true, ..done })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_request::Body as Ask;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Feature, NodeId, Timestamp, pb};
+use quorate_proto::{NodeId, Timestamp, pb};
 use tokio::time::Instant;
 
 use super::apply::has_taken;
@@ -14,7 +14,7 @@ use crate::range::config::MERGED_BYTES_MAX;
 use crate::range::errors::{self, Outcome};
 use crate::range::locks::grace_to_pb;
 use crate::range::metrics::RangeMetrics;
-use crate::range::replica::{Core, Replica, format_of, span_of, version_of};
+use crate::range::replica::{Core, Replica, span_of, version_of};
 
 /// All rows of a span, unless they are too many.
 fn rows_of(
@@ -49,7 +49,6 @@ impl Core {
         if self.is_meta() {
             return Err(errors::invalid("the meta range is not merged"));
         }
-        errors::require(Feature::Merges, format_of(&self.state))?;
         if self.state.descriptor.as_ref().is_some_and(pb::RangeDescriptor::is_joint) {
             return Err(errors::unavailable("a replica of the range is being replaced"));
         }
@@ -264,9 +263,6 @@ impl Replica {
 
     /// Sets whether the range is excluded from automatic merges with its left neighbour.
     pub(crate) async fn keep_apart(&self, apart: bool, deadline: Instant) -> Outcome {
-        if !Feature::Merges.is_in(format_of(&self.state())) {
-            return Ok(Answer::KeepApart(pb::KeepApartResponse {}));
-        }
         let command = Command::KeepApart(pb::KeepApartCommand { apart });
         self.replicate_own(command, deadline).await
     }

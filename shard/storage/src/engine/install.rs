@@ -176,13 +176,13 @@ fn has_ended(
     match log.meta(&ended_key(install.range)).and_then(|mut index| index.try_get_u64().ok()) {
         Some(0) => return Ok(false),
         Some(index) if install.at.index <= index => return Ok(true),
-        // An earlier release has written the mark.
+        // No index was recorded with the mark.
         _ => {}
     }
     if !log_shows_end(log, install)? {
         return Ok(false);
     }
-    // That release deletes the rows at its start, before it fails on the missing files.
+    // A start that took such a mark for fresh has deleted the rows, and then failed on the files.
     if !install.files.is_empty() && has_lost_rows(engine, &install.span)? {
         let range = install.range;
         let what = format!("a repeated installation has deleted the rows of {range}");

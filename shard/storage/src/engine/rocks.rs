@@ -11,7 +11,7 @@
 //! A file's Bloom filter and index are partitioned into blocks of about 4 KiB, so a point read
 //! loads a few small blocks however large the file is. The partitions share the block cache with
 //! rows, at a higher priority. The small top-level blocks stay with the open file, outside the
-//! cache. So do the whole filters and indexes of files that older releases wrote, until a
+//! cache. So do the whole filters and indexes of files without partitions, until a
 //! compaction rewrites those files: in the cache, a block larger than a shard would be evicted at
 //! once and loaded again by every read.
 

@@ -201,7 +201,7 @@ fn a_lookup_reads_a_few_blocks_when_the_data_is_twenty_times_the_cache() {
     assert!(outside < MANY_KEYS / 5, "the filter is partitioned: {outside} bytes stay in memory");
 }
 
-/// Such files are in the folders of older releases, and arrive in their snapshots.
+/// Old folders have such files, and they arrive in snapshots.
 #[test]
 fn a_lookup_does_not_reload_the_whole_filter_of_an_older_file() {
     let folders = Folders::new();

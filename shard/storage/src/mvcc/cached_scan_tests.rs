@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use proptest::prelude::*;
 use proptest::test_runner::RngAlgorithm::ChaCha;
 use proptest::test_runner::{Config, TestRng, TestRunner};
+use quorate_proto::TxnId;
 use quorate_proto::programs::{Columns, Piece, ScanRun};
-use quorate_proto::{Feature, TxnId};
 use quorate_txn::apply::{Mutation, StateView as _};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::leader::{DecidedLock, Window};
@@ -120,7 +120,7 @@ impl Store {
 
     fn apply(&self, mutations: &[Mutation], is_ingested: bool) {
         let mut batch = Batch::new();
-        apply_mutations(mutations, Feature::Differences.format(), &mut batch);
+        apply_mutations(mutations, quorate_proto::NEWEST_FORMAT, &mut batch);
         match is_ingested {
             true => self.engine.ingest_sorted(Cf::Latest, &batch).expect("in memory"),
             false => self.engine.write(&batch).expect("in memory"),

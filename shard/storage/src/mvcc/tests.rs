@@ -205,7 +205,7 @@ fn carry_out(op: &Op, now: u64, model: &mut Model, engine: &dyn Engine) {
         Op::Flush => engine.flush().expect("flushes"),
     }
     let mut batch = Batch::new();
-    apply_mutations(&mutations, Feature::Differences.format(), &mut batch);
+    apply_mutations(&mutations, quorate_proto::NEWEST_FORMAT, &mut batch);
     engine.write(&batch).expect("writes");
 }
 
@@ -540,7 +540,7 @@ fn droppable_records_are_found_in_the_range_only() {
         mutations.push(Mutation::PutRecord { key, id, record });
     }
     let mut batch = Batch::new();
-    apply_mutations(&mutations, Feature::Differences.format(), &mut batch);
+    apply_mutations(&mutations, quorate_proto::NEWEST_FORMAT, &mut batch);
     engine.write(&batch).expect("in memory");
     let snapshot = engine.snapshot();
     let view = EngineView::new(&*snapshot, KeySpan::new("b", "c"));

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
-use quorate_proto::{Feature, Timestamp, TxnId};
+use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::apply::{Event, Mutation, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::leader::row_locks::Mode;
@@ -27,6 +27,9 @@ const MISSES_BEFORE_GAP: usize = 32;
 const FILTERED_MISSES_BEFORE_GAP: usize = 128;
 /// The rows that an iterator steps over on its way to a key, before it seeks instead.
 const STEPS_BEFORE_SEEK: usize = 8;
+/// The first format that stores old versions as differences. A log is replayed under its range's
+/// stored format, because replicas are compared by their bytes (rules N3, C1).
+const DIFFERENCES_FORMAT: u32 = 21;
 
 /// What a view has found of keys that a family does not have.
 #[derive(Default)]
@@ -464,7 +467,7 @@ pub fn apply_mutations(mutations: &[Mutation], format: u32, batch: &mut Batch) {
             Mutation::PutInterval { key, interval } => {
                 let shortened = match mutations.get(place + 1) {
                     Some(Mutation::PutLatest { key: next, version })
-                        if Feature::Differences.is_in(format)
+                        if format >= DIFFERENCES_FORMAT
                             && (next, version.commit_ts) == (key, interval.end) =>
                     {
                         difference::shortened(interval, &version.value)

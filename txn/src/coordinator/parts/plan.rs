@@ -24,8 +24,6 @@ pub struct PartsPlan {
     pub reserved_bytes_min: Option<usize>,
     /// The number of parts whose rows become one file at their resolve, if any do (I7).
     pub parts_per_file: Option<usize>,
-    /// Whether the referenced rows are looked up before the seal (B5).
-    pub prechecks: bool,
 }
 
 /// Ascending writes that get one lock, unless the bound of a range cuts them.

@@ -59,7 +59,7 @@ impl PartsCoordinator {
                 self.load.next = Next::Awaited;
                 self.begin(Work::Split(at, part));
             }
-            Next::None if in_flight == 0 && self.plan.prechecks && self.checks.has_parents() => {
+            Next::None if in_flight == 0 && self.checks.has_parents() => {
                 self.load.next = Next::Awaited;
                 self.ask(GatewayTask::ReadClock { above: self.least_commit_ts });
             }
