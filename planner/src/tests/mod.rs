@@ -15,6 +15,7 @@ mod lazy;
 mod names;
 mod operators;
 mod parse;
+mod respell;
 mod settings;
 mod signatures;
 mod slt;

@@ -3,12 +3,13 @@
 
 use quorate_catalog::CatalogSnapshot;
 use quorate_syntax::capitals::is_kept;
+use quorate_syntax::print::literal;
 use quorate_syntax::tokens::word;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
-use sqlparser::tokenizer::TokenWithSpan;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The setting of a database that folded all letters.
 pub const FOLDING_SETTING: &str = "quorate_names.fold_all_letters";
@@ -27,6 +28,24 @@ pub(super) fn folds_all_letters(catalog: &CatalogSnapshot, origin: u32) -> bool 
 /// A name in small letters, if it has no quotes and a capital beyond ASCII.
 pub(super) fn folded(token: &TokenWithSpan) -> Option<String> {
     word(token).filter(|_| token.token.to_string().contains(is_kept))
+}
+
+/// The same for a string that names an object: in `nextval('…')`, or before `::regclass`.
+pub(super) fn folded_literal(tokens: &[TokenWithSpan], at: usize) -> Option<String> {
+    let Token::SingleQuotedString(text) = &tokens[at].token else { return None };
+    let takes_name = |name: String| {
+        matches!(&*name, "nextval" | "currval" | "setval") || name.starts_with("to_reg")
+    };
+    let is_name = matches!(&tokens[..at], [.., call, open]
+        if open.token == Token::LParen && word(call).is_some_and(takes_name))
+        || matches!(&tokens[at + 1..], [cast, ty, ..]
+            if cast.token == Token::DoubleColon && word(ty).as_deref() == Some("regclass"));
+    let parts = text.split('"').enumerate().map(|(place, part)| match place % 2 {
+        0 if part.contains(is_kept) => part.to_lowercase(),
+        _ => part.to_owned(),
+    });
+    let name = Vec::from_iter(parts).join("\"");
+    (is_name && name != *text).then(|| literal(&name))
 }
 
 /// The warning for such a database, if one of its tables has a name that programs may misspell.

@@ -11,6 +11,7 @@ use quorate_ddl::routines::bind::own_path;
 use quorate_syntax::deparse;
 use quorate_syntax::names::folded;
 use quorate_syntax::tokens::is_word;
+use quorate_types::error::{SqlError, SqlState};
 use quorate_types::names::PUBLIC;
 use quorate_types::simple::Simple;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -97,6 +98,18 @@ impl<'a> HidingTypes<'a> {
         Self { catalog, origin, types: catalog.types().map(|def| &**def).filter(hides).collect() }
     }
 
+    /// A warning for each of them.
+    pub fn warnings(&self) -> impl Iterator<Item = SqlError> {
+        self.types.iter().map(|def| {
+            let message = format!("type {} no longer hides the built-in one", def.name.sql());
+            SqlError::new(SqlState::WARNING, message)
+                .with_detail(
+                    "Casts and declarations that its owner has stored now name its schema.",
+                )
+                .with_hint("Write its schema in programs, and in the routines of other roles.")
+        })
+    }
+
     /// Whether a text may name one of them.
     pub fn may_be_in(&self, sql: &str) -> bool {
         self.types.iter().any(|def| sql.to_ascii_lowercase().contains(def.name.local()))
@@ -127,6 +140,11 @@ impl<'a> HidingTypes<'a> {
                 .or_else(|| in_schema(PUBLIC))
                 .or(named.first().filter(|_| named.len() == 1 && self.origin < GEOMETRY)),
         }?;
-        Some(format!("{}.{word}", deparse::name(def.name.schema())))
+        // Another role could later give its type code, which would run with the text's rights.
+        let access = self.catalog.access();
+        let owner = access.owner(On::Object(def.id));
+        let is_trusted = access.is_superuser(owner) || owner == access.owner(On::Object(holder.id));
+        let was_only = self.origin < GEOMETRY && !is_recent(&name, true);
+        (is_trusted || was_only).then(|| format!("{}.{word}", deparse::name(def.name.schema())))
     }
 }

@@ -17,7 +17,7 @@ use quorate_catalog::references::Text;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::store::change::changed;
 use quorate_catalog::store::codec;
-use quorate_catalog::{CatalogChange, CatalogSnapshot, Referrer, TableDef};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, Referrer, TableDef};
 use quorate_syntax::offsets::byte_at;
 use quorate_syntax::operators::before_prefix;
 use quorate_syntax::tokens::tokenize;
@@ -28,14 +28,15 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 /// The definition that has a text.
 #[derive(Clone, Copy)]
 struct Holder<'a> {
+    id: ObjectId,
     name: &'a QualifiedName,
     table: Option<&'a TableDef>,
     routine: Option<&'a RoutineDef>,
 }
 
 impl<'a> Holder<'a> {
-    fn of(name: &'a QualifiedName) -> Self {
-        Self { name, table: None, routine: None }
+    fn of(id: ObjectId, name: &'a QualifiedName) -> Self {
+        Self { id, name, table: None, routine: None }
     }
 
     /// Whether the text is a body that is stored as it was written.
@@ -62,23 +63,23 @@ fn respell_all(
     new: Respell<'_>,
 ) -> SqlResult<()> {
     for def in catalog.tables().filter(|def| def.damage.is_none()) {
-        let holder = Holder { table: Some(def), ..Holder::of(&def.name) };
+        let holder = Holder { table: Some(def), ..Holder::of(def.id, &def.name) };
         if let Some(def) = respelled(&**def, holder, new)? {
             changed(def, change)?;
         }
     }
     for def in catalog.views() {
-        if let Some(def) = respelled(&**def, Holder::of(&def.name), new)? {
+        if let Some(def) = respelled(&**def, Holder::of(def.id, &def.name), new)? {
             change.writes.push(codec::put_view(&def)?);
         }
     }
     for def in catalog.types() {
-        if let Some(def) = respelled(&**def, Holder::of(&def.name), new)? {
+        if let Some(def) = respelled(&**def, Holder::of(def.id, &def.name), new)? {
             change.writes.push(codec::put_type(&def)?);
         }
     }
     for def in catalog.routines() {
-        let holder = Holder { routine: Some(def), ..Holder::of(&def.name) };
+        let holder = Holder { routine: Some(def), ..Holder::of(def.id, &def.name) };
         if let Some(def) = respelled(&**def, holder, new)? {
             change.writes.push(codec::put_routine(&def)?);
         }
@@ -114,9 +115,11 @@ pub(crate) fn words(
     let folds = folding::folds_all_letters(before, origin);
     change.notices.extend(folds.then(|| folding::warning(before)).flatten());
     let hiding = HidingTypes::of(before, origin);
+    change.notices.extend(hiding.warnings());
     respell_all(before, change, &|holder, sql, text| {
-        // The parser folds all letters of the other texts.
-        let folds = folds && holder.is_written_body(text) && !sql.is_ascii();
+        let folds = folds && !sql.is_ascii();
+        // The parser folds all letters of the names in other texts.
+        let folds_words = folds && holder.is_written_body(text);
         if !folds && !may_join_operators(sql) && !hiding.may_be_in(sql) {
             return None;
         }
@@ -124,7 +127,8 @@ pub(crate) fn words(
         let mut new = sql.to_owned();
         for (at, token) in tokens.iter().enumerate().rev() {
             let spelled = split_operator(&token.token)
-                .or_else(|| folding::folded(token).filter(|_| folds))
+                .or_else(|| folding::folded(token).filter(|_| folds_words))
+                .or_else(|| folding::folded_literal(&tokens, at).filter(|_| folds))
                 .or_else(|| hiding.qualified(&tokens, at, holder, text));
             if let Some(spelled) = spelled {
                 new.replace_range(bytes_of(token), &spelled);
