@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use quorate_kvclient::runtime;
 use quorate_maintenance::consistency::Schedule;
+use quorate_planner::catalog::Work;
 use quorate_planner::error::SqlResult;
 use quorate_replication::slots::WATCH_INTERVAL;
 use quorate_services::config::{
@@ -22,6 +23,9 @@ use crate::config::{
 use crate::executor::system_duration;
 use crate::{Gateway, cron, expiry, subscriber};
 
+/// The pause between two looks at whether the level can be stored. Statements may wait for that.
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The running tasks of a gateway. They end when this is dropped.
 pub struct Duties {
     gateway: Arc<Gateway>,
@@ -29,8 +33,28 @@ pub struct Duties {
 }
 
 impl Duties {
-    /// Starts only the task without which no statement runs.
+    /// Starts only the tasks without which no statement runs.
     pub fn of_reader(gateway: &Arc<Gateway>) -> Self {
+        let mut duties = Self::refreshing(gateway);
+        // No other gateway runs, so each alteration is abandoned. One may delay the level.
+        duties.add("end abandoned changes", EveryNode, UPGRADE_INTERVAL, |gateway, ()| {
+            Box::pin(async {
+                let catalog = gateway.catalog.current();
+                let unfinished = catalog.tables().filter(|_| catalog.level().is_none());
+                let works = Vec::from_iter(unfinished.filter_map(|table| {
+                    table.alteration().or(table.held.then_some(Work::Held(table.id)))
+                }));
+                for work in works {
+                    gateway.schema.roll_back(work).await;
+                }
+                Ok(())
+            })
+        });
+        duties.add_upgrade(EveryNode);
+        duties
+    }
+
+    fn refreshing(gateway: &Arc<Gateway>) -> Self {
         let mut duties = Self { gateway: gateway.clone(), running: Vec::new() };
         duties.add("refresh the catalog", EveryNode, CATALOG_REFRESH_INTERVAL, |gateway, ()| {
             Box::pin(async {
@@ -43,7 +67,7 @@ impl Duties {
 
     /// Starts all tasks.
     pub fn start(gateway: &Arc<Gateway>) -> Self {
-        let mut duties = Self::of_reader(gateway);
+        let mut duties = Self::refreshing(gateway);
         duties.add_those_of_the_node();
         duties.add_those_of_the_cluster();
         duties.add("claim tasks", EveryNode, CLAIM_INTERVAL, |gateway, ()| {
@@ -64,6 +88,13 @@ impl Duties {
         let gateway = self.gateway.clone();
         let keep = async move { gateway.tasks.keep(task, &gateway, round).await };
         self.running.push(AbortOnDropHandle::new(runtime::spawn(keep)));
+    }
+
+    /// Once the level is stored, a round only looks for stale indexes, which a restore may bring.
+    fn add_upgrade(&mut self, place: Place) {
+        self.add("finish upgrades", place, UPGRADE_INTERVAL, |gateway, ()| {
+            gateway.schema.upgrade().map(|done| done.map(drop)).boxed()
+        });
     }
 
     fn add_those_of_the_node(&mut self) {
@@ -88,9 +119,6 @@ impl Duties {
         self.add("keep history for backups", EveryNode, MAINTENANCE_INTERVAL, |gateway, held| {
             gateway.backups.hold_history(held).boxed()
         });
-        self.add("convert older definitions", EveryNode, MAINTENANCE_INTERVAL, |gateway, ()| {
-            gateway.schema.upgrade().map(|done| done.map(drop)).boxed()
-        });
         self.add(
             "free what failed changes left",
             EveryNode,
@@ -112,6 +140,7 @@ impl Duties {
         self.add("freeze reference tables", OneNode, REFERENCE_POLL_INTERVAL, |gateway, all| {
             gateway.schema.keep_copies(all, false).boxed()
         });
+        self.add_upgrade(OneNode);
         self.add("end abandoned changes", OneNode, MAINTENANCE_INTERVAL, |gateway, orphans| {
             gateway.schema.check_abandoned(orphans).map(Ok).boxed()
         });

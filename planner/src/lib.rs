@@ -11,6 +11,7 @@
 //! | [`quorate_bind`] | the binder and its typed tree |
 //! | [`quorate_rows`] | plans, the row executor, writes |
 //! | [`quorate_ddl`] | schema changes |
+//! | [`quorate_upgrade`] | the migration of stored catalogs |
 //! | [`quorate_commands`] | statements from text; commands that need no plan |
 //! | [`quorate_batch`] | large subtrees on DataFusion, scan programs |
 //! | [`quorate_procedural`] | the bodies of functions and procedures |
@@ -44,6 +45,7 @@ pub use quorate_syntax::{self as syntax, print};
 pub use quorate_types::{
     self as types, allocator, encodings, error, fulltext, keyenc, memory, names, watchdog,
 };
+pub use quorate_upgrade as upgrade;
 
 #[cfg(test)]
 mod tests;

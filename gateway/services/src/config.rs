@@ -62,8 +62,8 @@ pub const FORMAT_TIMEOUT: Duration = Duration::from_secs(45);
 pub const FORMAT_TIMEOUT_WHILE_SILENT: Duration = Duration::from_secs(5);
 /// How often that statement checks the format.
 pub const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the first sessions of a node wait for the conversion of earlier releases' definitions.
-pub const UPGRADE_WAIT: Duration = Duration::from_secs(45);
+/// How long a statement waits for the level of a catalog that is being upgraded.
+pub const UPGRADE_WAIT: Duration = Duration::from_secs(20);
 /// How long a manual move of the replicas of one range may take.
 pub const RELOCATE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a node may take to list its ranges.

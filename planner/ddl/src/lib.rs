@@ -12,7 +12,7 @@
 //!
 //! Each kind of object has a folder. Its `mod.rs` has the statements as data, and its files
 //! `syntax`, `bind`, `rights` and `change` have its share of these steps. Its `print` turns a
-//! stored definition back into SQL. `conversion` resolves the definitions of earlier releases.
+//! stored definition back into SQL.
 
 pub mod apply;
 pub mod bind;
@@ -20,7 +20,6 @@ mod bound;
 pub mod collations;
 pub mod comments;
 pub mod constraints;
-mod conversion;
 pub mod databases;
 mod dependents;
 pub mod extensions;
@@ -52,9 +51,7 @@ pub mod types;
 pub mod views;
 
 pub use bound::BoundDdl;
-pub use conversion::earlier_changes;
-pub use conversion::regrouped::in_text as regrouped_word;
-pub use conversion::subscripts::has_bare_subscripts;
+pub use renames::views_in_order;
 pub use rights::Origin;
 pub use statement::{DdlOp, Parsed};
 pub use steps::Step;

@@ -93,7 +93,7 @@ impl Affected {
 }
 
 /// The views of a catalog, each after those that it reads.
-pub(crate) fn views_in_order(catalog: &CatalogSnapshot) -> Vec<Arc<ViewDef>> {
+pub fn views_in_order(catalog: &CatalogSnapshot) -> Vec<Arc<ViewDef>> {
     let mut ordered = Vec::new();
     let mut seen = BTreeSet::new();
     let mut stack: Vec<(&Arc<ViewDef>, bool)> = catalog.views().map(|view| (view, false)).collect();

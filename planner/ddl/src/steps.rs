@@ -1,24 +1,20 @@
 //! The changes of the catalog that no client asks for: the later phases of a statement, and
 //! maintenance. A step names its objects by id, and needs no rights.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_bind::SystemTables;
-use quorate_catalog::databases::DatabaseName;
 use quorate_catalog::databases::scopes::kept_in;
 use quorate_catalog::indexes::training::Training;
-use quorate_catalog::names::folding;
-use quorate_catalog::store::{codec, entry_writes};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, IndexId, KeptPlacement, ObjectId, Work};
 use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
 
 use crate::apply::{leave_altered_alone, raise_version};
+use crate::renames;
 use crate::tables::buckets::{BucketChange, BucketCopy};
 use crate::tables::{places, work};
 use crate::types::reshaping::{FieldEffect, follow_row_types};
-use crate::{conversion, grants, renames};
 
 /// A change of the catalog that the server makes on its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,18 +42,6 @@ pub enum Step {
     Freeze(ObjectId),
     /// Thaws a reference table.
     Thaw(ObjectId),
-    /// Gives the definitions of earlier releases in a database their stored form.
-    Convert(DatabaseName),
-    /// Finds the stored values in a database that an earlier release has computed differently.
-    ReviewMeanings(DatabaseName),
-    /// Qualifies the names before subscripts in the definitions of a database.
-    QualifySubscripts(DatabaseName),
-    /// The upgrade to format 24: default privileges go from roles to databases.
-    MoveDefaults,
-    /// The upgrade to format 36: listed objects get rows of their own, with these ids.
-    ConvertEntries(Range<u64>),
-    /// The upgrade to format 44: databases with letters beyond ASCII go on folding them.
-    KeepFolding,
     /// Places new storage ahead of its first row (rule I9).
     KeepPlacements(Vec<KeptPlacement>),
     /// Deletes the kept placements of these cleared storages, and those that tables have now.
@@ -65,16 +49,6 @@ pub enum Step {
 }
 
 impl Step {
-    /// The database whose catalog the step is applied to; `None` for the whole catalog.
-    pub fn database(&self) -> Option<&DatabaseName> {
-        match self {
-            Self::Convert(database)
-            | Self::ReviewMeanings(database)
-            | Self::QualifySubscripts(database) => Some(database),
-            _ => None,
-        }
-    }
-
     /// Computes the whole effect of the step. `now` is a reading of the clock.
     pub fn apply(
         &self,
@@ -83,23 +57,16 @@ impl Step {
         now: Timestamp,
     ) -> SqlResult<CatalogChange> {
         let mut change = self.direct_change(catalog, now)?;
-        match self {
-            // Queries see the columns of a table that is copied only when the copy is complete.
-            Self::Finish(work)
-                if catalog.table_by_id(work.table()).is_some_and(|table| table.is_copied()) =>
-            {
-                let seen = Arc::new(catalog.clone()).around(work.table());
-                let mut finishing = self.direct_change(&seen, now)?;
-                let known = finishing.writes.len();
-                renames::follow(&seen, system, &mut finishing)?;
-                let home = seen.home().clone().filter(|_| catalog.home().is_none());
-                change.writes.extend(kept_in(&home, finishing.writes.split_off(known))?);
-            }
-            Self::Convert(_) => conversion::convert(catalog, system, &mut change)?,
-            Self::QualifySubscripts(_) => {
-                conversion::subscripts::qualify(catalog, system, &mut change)?;
-            }
-            _ => {}
+        // Queries see the columns of a table that is copied only when the copy is complete.
+        if let Self::Finish(work) = self
+            && catalog.table_by_id(work.table()).is_some_and(|table| table.is_copied())
+        {
+            let seen = Arc::new(catalog.clone()).around(work.table());
+            let mut finishing = self.direct_change(&seen, now)?;
+            let known = finishing.writes.len();
+            renames::follow(&seen, system, &mut finishing)?;
+            let home = seen.home().clone().filter(|_| catalog.home().is_none());
+            change.writes.extend(kept_in(&home, finishing.writes.split_off(known))?);
         }
         Ok(change)
     }
@@ -123,22 +90,11 @@ impl Step {
             Self::PublishBuckets(copy) => copy.publish(catalog, now, &mut change),
             Self::Freeze(table) => work::set_frozen(catalog, *table, true, &mut change),
             Self::Thaw(table) => work::set_frozen(catalog, *table, false, &mut change),
-            Self::MoveDefaults => grants::defaults::move_to_databases(catalog, &mut change),
-            Self::ConvertEntries(ids) => {
-                entry_writes::conversion(catalog, ids.clone()).map(|writes| change.writes = writes)
-            }
-            Self::KeepFolding => {
-                let rows = folding::upgraded_rows(&Arc::new(catalog.clone()));
-                let writes: SqlResult<Vec<_>> = rows.iter().map(codec::put_access).collect();
-                writes.map(|writes| change.writes = writes)
-            }
             Self::KeepPlacements(kept) => places::keep(catalog, kept, &mut change),
             Self::ForgetPlacements(cleared) => {
                 places::forget(catalog, cleared, &mut change);
                 Ok(())
             }
-            Self::ReviewMeanings(_) => conversion::meanings::review(catalog, &mut change),
-            Self::Convert(_) | Self::QualifySubscripts(_) => Ok(()),
         }?;
         match self {
             Self::Finish(_) | Self::TakeBack(_) => {

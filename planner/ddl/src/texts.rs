@@ -60,12 +60,7 @@ impl Build<'_> {
 
     /// A stored text that no longer binds, in a form that does. A literal loses its type, and a
     /// default is cast to that of its column.
-    pub(crate) fn repaired(
-        &self,
-        sql: &str,
-        table: Option<&TableDef>,
-        role: &Role,
-    ) -> Option<String> {
+    pub fn repaired(&self, sql: &str, table: Option<&TableDef>, role: &Role) -> Option<String> {
         let resolved = |sql: &str| self.resolver().expression(sql, table, role).ok();
         let cast = || match role {
             Role::Default(column) => resolved(&self.cast_to(sql, column.ty)?),

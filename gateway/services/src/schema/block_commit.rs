@@ -9,7 +9,7 @@ use quorate_kvclient::Txn;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::TableLocks;
 use quorate_planner::catalog::listed::publications::{self, partly_published};
-use quorate_planner::catalog::store::codec::{object_in, put_table, put_version};
+use quorate_planner::catalog::store::codec::{level_key, object_in, put_table, put_version};
 use quorate_planner::catalog::store::impact::{destroys, is_of_session, is_reshaped};
 use quorate_planner::catalog::stream_records::StreamRecord;
 use quorate_planner::catalog::{
@@ -40,12 +40,14 @@ pub(super) struct Recorded {
     pub rows: Rows,
 }
 
-/// The rows of the catalog that a change writes, without the version.
+/// The rows of the catalog that a change writes, without the version and the level.
 pub(super) fn rows_of(change: &CatalogChange) -> Rows {
     let span = catalog_span();
-    let version = version_key();
-    let writes =
-        change.writes.iter().filter(|write| span.contains(&write.key) && write.key != version);
+    let marks = [version_key(), level_key()];
+    let writes = change
+        .writes
+        .iter()
+        .filter(|write| span.contains(&write.key) && !marks.contains(&write.key));
     writes.map(|write| (write.key.clone(), write.value.clone())).collect()
 }
 
@@ -228,6 +230,9 @@ impl SchemaChanger {
                 let version = table.version.max(held.version + 1);
                 txn.write(put_table(&TableDef { version, ..TableDef::clone(table) })?)?;
             }
+        }
+        if let Some(level) = self.first_level(newest).await? {
+            txn.write(level)?;
         }
         txn.write(put_version(newest.version() + 1))?;
         Ok(base)

@@ -18,7 +18,7 @@ use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::{
     CatalogSnapshot, Link, TableDef, catalog_span, decode_version, version_key,
 };
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{NodeId, Placements, pb};
 use quorate_txn::injected_bugs::Bug;
@@ -30,7 +30,10 @@ use super::fencing::FENCED;
 use super::past::PastCopies;
 use super::pin_table::PinTable;
 use super::reading::Committed;
-use crate::config::{BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, REPAIR_WINDOW};
+use crate::config::{
+    BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, FORMAT_POLL_INTERVAL, REPAIR_WINDOW,
+    UPGRADE_WAIT,
+};
 
 /// The catalog as this gateway knows it.
 ///
@@ -230,9 +233,36 @@ impl CatalogStore {
     ///
     /// # Errors
     /// The stored catalog could not be read.
-    pub async fn loaded(&self) -> Result<(), SqlError> {
+    pub async fn first_read(&self) -> Result<(), SqlError> {
         if !self.pins.lock().is_loaded() {
             self.refresh().await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::first_read`], and waits a little for a level that statements need (rule D10).
+    ///
+    /// # Errors
+    /// The stored catalog could not be read; `57P03` while it lacks that level.
+    pub async fn loaded(&self) -> Result<(), SqlError> {
+        self.first_read().await?;
+        if self.check_open().is_err() {
+            let opened = async {
+                while self.check_open().is_err() {
+                    runtime::pause(FORMAT_POLL_INTERVAL).await;
+                }
+            };
+            Box::pin(runtime::within(UPGRADE_WAIT, opened)).await;
+        }
+        self.check_open()
+    }
+
+    /// Refuses a statement while the catalog lacks a level that it needs.
+    pub(super) fn check_open(&self) -> Result<(), SqlError> {
+        if self.current.read().is_closed {
+            let error =
+                SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the catalog is being upgraded");
+            return Err(error.with_hint("Try again in a few seconds."));
         }
         Ok(())
     }
@@ -257,7 +287,8 @@ impl CatalogStore {
             spans.map(move |span| (span, Duration::from_secs(seconds)))
         });
         let mut spans: Vec<_> = spans.collect();
-        let needs_history = catalog.damaged().any(|(_, damage)| damage.is_overwritten);
+        let needs_history =
+            catalog.level().is_none() && catalog.damaged().any(|(_, damage)| damage.is_overwritten);
         let windows = spans.iter().map(|(_, window)| *window);
         if let Some(longest) = windows.chain(needs_history.then_some(REPAIR_WINDOW)).max() {
             spans.push((catalog_span(), longest.max(self.gc_window)));

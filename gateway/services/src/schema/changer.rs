@@ -26,10 +26,11 @@ use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::store::impact::LockSet;
-use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, IndexState, Link, ObjectId, Work};
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, IndexState, ObjectId, Work};
 use quorate_planner::ddl::apply::{FIRST_UNUSED_ID, unused_ids};
 use quorate_planner::ddl::indexes::{IndexOp, NewIndex};
 use quorate_planner::ddl::locks::of_index_step;
+use quorate_planner::ddl::tables::buckets::BucketChange;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::System;
@@ -37,7 +38,7 @@ use quorate_planner::kv::Span;
 use quorate_planner::names::QualifiedName;
 use quorate_planner::plan::Planner;
 use quorate_planner::session::activity::IndexProgress;
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::{Feature, NEWEST_FORMAT, Timestamp};
 
 use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
@@ -47,7 +48,7 @@ use super::floors::Disturbed;
 use super::operation::{Inputs, Operation};
 use super::references::Thaws;
 use super::step_locks::{Locker, StepLock, is_online};
-use super::upgrade::Upgrade;
+use super::upgrade::FailedRebuilds;
 use crate::cluster::Cluster;
 use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, STEP_LOCK_MAX};
 use crate::jobs;
@@ -106,7 +107,7 @@ pub struct SchemaChanger {
     pub(super) jobs: Arc<Jobs>,
     pub(super) sequences: Arc<Sequences>,
     pub(super) backfiller: Arc<Backfiller>,
-    pub(super) upgrade: Upgrade,
+    pub(super) failed_rebuilds: FailedRebuilds,
     pub(super) thaws: Thaws,
     pub(super) suspects_leak: AtomicBool,
 }
@@ -131,7 +132,7 @@ impl SchemaChanger {
             jobs: jobs.clone(),
             sequences: sequences.clone(),
             backfiller: Backfiller::new(kv, catalog, planner, cluster, sequences),
-            upgrade: Upgrade::default(),
+            failed_rebuilds: FailedRebuilds::default(),
             thaws: Thaws::default(),
             suspects_leak: AtomicBool::new(false),
         })
@@ -185,13 +186,13 @@ impl SchemaChanger {
         let op = bound.op.clone();
         let operation = Operation::statement(bound, home);
         let catalog = operation.scope(&self.catalog.current());
-        if let Some(change) = self.bucket_change(&op, &catalog).await? {
+        if let Some(change) = BucketChange::of(&op, &catalog) {
             operation.check(&catalog)?;
             Self::lock_group(&change, locker).await?;
             // The locks may have waited for another change.
             let catalog = operation.scope(&self.catalog.refresh().await?);
             operation.check(&catalog)?;
-            if let Some(change) = self.bucket_change(&op, &catalog).await? {
+            if let Some(change) = BucketChange::of(&op, &catalog) {
                 return self.change_buckets(change, &catalog, locker).await.map(|()| Vec::new());
             }
         }
@@ -240,16 +241,6 @@ impl SchemaChanger {
         let indexes = found.map(|(table, index)| (table.id, index.id)).collect();
         let change = self.commit_step_for(Step::Withdraw(indexes), locker).await?;
         self.announce_once(Some(change.version)).await
-    }
-
-    /// Takes a step that has no work on rows, announces it, and returns its notices.
-    pub(super) async fn take_step(self: &Arc<Self>, step: Step) -> Result<Vec<SqlError>, SqlError> {
-        let mut change = self.commit_step(step).await?;
-        if !change.writes.is_empty() {
-            let told = self.announce(Some(change.version), change.garbage, ANNOUNCE_TIMEOUT).await;
-            change.notices.extend(told.err());
-        }
-        Ok(change.notices)
     }
 
     /// Completes a change that has work to do on its table's rows, as a job, or rolls it back.
@@ -350,6 +341,11 @@ impl SchemaChanger {
         locks.release_elsewhere(self.catalog.delta_of(version)?)
     }
 
+    /// The cluster's format. The gateway asks for it until it is the newest.
+    pub(super) async fn format(&self) -> Result<u32, SqlError> {
+        self.cluster.has(Feature::CatalogLevel).await.map(|_| self.cluster.known_format())
+    }
+
     /// Computes the effect of an operation on a catalog, with newly allocated ids.
     pub(super) async fn apply(
         &self,
@@ -357,29 +353,20 @@ impl SchemaChanger {
         catalog: &CatalogSnapshot,
     ) -> Result<(CatalogChange, Inputs), SqlError> {
         operation.check(catalog)?;
+        if operation.op().is_some() {
+            self.catalog.check_open()?;
+        }
         // An allocation is a commit of its own, so a change first tries without ids. A password is
         // too costly to prepare twice.
         let mut count =
             if matches!(operation.op(), Some(DdlOp::Role(_))) { IDS_PER_CHANGE } else { 0 };
-        let keeps_placements = catalog.linked(Link::Placed).next().is_some()
-            && self.cluster.has(Feature::KeptPlacements).await?;
-        let has_listed_rows = match operation.op() {
-            Some(DdlOp::Listed(_) | DdlOp::Extension(_)) => {
-                self.cluster.has(Feature::ListedDefinitions).await?
-            }
-            _ => self.cluster.is_known_to_have(Feature::ListedDefinitions),
-        };
-        self.cluster.has(quorate_planner::catalog::meanings::NEWEST).await?;
-        let format = self.cluster.known_format();
-        let (mut change, mut inputs) = loop {
+        let format = self.format().await?;
+        let (change, inputs) = loop {
             let first_id = match count {
                 0 => FIRST_UNUSED_ID,
                 _ => self.cluster.allocate_storage_ids(count).await?,
             };
-            let now = self.kv.clock().now();
-            let is_lowered = false;
-            let inputs =
-                Inputs { first_id, now, keeps_placements, has_listed_rows, format, is_lowered };
+            let inputs = Inputs { first_id, now: self.kv.clock().now(), format };
             let (change, used) = operation.apply(catalog, inputs)?;
             if used <= count || change.writes.is_empty() {
                 break (change, inputs);
@@ -388,27 +375,12 @@ impl SchemaChanger {
         };
 
         // Every change of the catalog passes here, inside a block too.
-        if !self.cluster.has_every_feature()
+        if format < NEWEST_FORMAT
             && let Some(feature) = change.needs(catalog)?
         {
-            let refusal = match self.cluster.require(feature).await {
-                Err(error) if error.sqlstate == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
-                    Some(error)
-                }
-                other => other.map(|()| None)?,
-            };
-            // The format may have risen meanwhile.
-            inputs.format = self.cluster.known_format();
-            inputs.is_lowered = refusal.is_some();
-            if inputs.is_lowered || inputs.format != format {
-                (change, _) = operation.apply(catalog, inputs)?;
-            }
-            if let Some(refusal) = refusal
-                && change.needs(catalog)?.is_some_and(|feature| !feature.is_in(inputs.format))
-            {
-                return Err(refusal);
-            }
+            self.cluster.require(feature).await?;
         }
+        self.cluster.require_functions(&change, catalog).await?;
         Ok((change, inputs))
     }
 

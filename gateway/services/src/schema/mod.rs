@@ -18,8 +18,8 @@
 //!   work of dead gateways.
 //! * [`databases`]: copies a template into a new database.
 //! * `references`: freezes, copies and thaws reference tables.
-//! * [`upgrade`]: converts the definitions of earlier releases; `repair`: brings back those that
-//!   they have overwritten.
+//! * [`upgrade`]: stores the lifted catalog, and rebuilds stale indexes; `repair`: brings back
+//!   definitions that were overwritten.
 
 pub mod abandoned;
 mod backfill;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::databases::scopes::kept_in;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::store::codec::{Definition, definition_in};
-use quorate_planner::catalog::store::entry_writes::as_entries;
-use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, Link, ObjectId};
 use quorate_planner::ddl::grants::change::settle;
 use quorate_planner::ddl::{BoundDdl, DdlOp, Step};
 use quorate_planner::error::SqlError;
 use quorate_planner::infoschema::System;
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
+
+use super::upgrade::first_level;
 
 /// A change of the catalog.
 #[derive(Debug, Clone)]
@@ -33,14 +33,8 @@ pub(super) struct Inputs {
     /// The first id for new objects.
     pub first_id: u64,
     pub now: Timestamp,
-    /// Whether storage that loses its table keeps its placement (rule I9).
-    pub keeps_placements: bool,
-    /// Whether a new listed object gets a row of its own.
-    pub has_listed_rows: bool,
     /// The cluster's format.
     pub format: u32,
-    /// Whether the change leaves out what the releases of that format ignored.
-    pub is_lowered: bool,
 }
 
 impl Operation {
@@ -66,11 +60,10 @@ impl Operation {
 
     /// The part of the whole catalog that the operation is applied to.
     pub fn scope(&self, whole: &Arc<CatalogSnapshot>) -> Arc<CatalogSnapshot> {
-        let home = match self {
-            Self::Statement { home, .. } => home.as_ref(),
-            Self::Step(step) => step.database(),
-        };
-        home.map_or_else(|| whole.clone(), |home| whole.of(home))
+        match self {
+            Self::Statement { home: Some(home), .. } => whole.of(home),
+            _ => whole.clone(),
+        }
     }
 
     /// Whether a change of this operation concerns only temporary objects.
@@ -98,32 +91,14 @@ impl Operation {
             Self::Step(step) => (step.apply(catalog, &System, inputs.now)?, FIRST),
         };
         settle(catalog, owner, &mut change)?;
-        if inputs.keeps_placements {
+        if catalog.linked(Link::Placed).next().is_some() {
             change.keep_placements(catalog)?;
         }
-        let has_rows = inputs.has_listed_rows || is_newer_than_entries(catalog, &change)?;
-        as_entries(catalog, has_rows, &mut change.writes)?;
         change.writes = kept_in(catalog.home(), change.writes)?;
-        if inputs.is_lowered {
-            change.lower(inputs.format)?;
-        }
         change.record_format(inputs.format)?;
+        if !change.writes.is_empty() {
+            change.writes.extend(first_level(catalog, inputs.format));
+        }
         Ok((change, used))
     }
-}
-
-/// Whether a change lists an object that no release with entries knows. As an entry, it would
-/// escape the check of the cluster's format.
-fn is_newer_than_entries(
-    catalog: &CatalogSnapshot,
-    change: &CatalogChange,
-) -> Result<bool, SqlError> {
-    let mut listed = CatalogChange::default();
-    for write in &change.writes {
-        if let Some(Definition::Listed(_)) = definition_in(write)? {
-            listed.writes.push(write.clone());
-        }
-    }
-    let format = Feature::ListedDefinitions.format();
-    Ok(!listed.writes.is_empty() && listed.needs(catalog)?.is_some_and(|of| !of.is_in(format)))
 }

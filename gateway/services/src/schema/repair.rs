@@ -1,4 +1,4 @@
-//! Brings back a definition that an earlier release has overwritten with that of a copy (rule D8).
+//! Brings back a definition that was overwritten with that of a copy (rule D8).
 //! The right one is among the old versions of its row, unless those were collected.
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use quorate_txn::keys::next_key;
 
 use super::block_commit::take_turn;
 use super::changer::SchemaChanger;
-use super::reading::{check_writes, read};
+use super::reading::{check_writes, read_stored};
 
 /// The last definition of a table before the one that it has now got its name.
 async fn earlier_definition(txn: &Txn, id: ObjectId) -> Result<Option<TableDef>, SqlError> {
@@ -31,23 +31,23 @@ async fn earlier_definition(txn: &Txn, id: ObjectId) -> Result<Option<TableDef>,
 }
 
 impl SchemaChanger {
-    /// Repairs a table whose definition was overwritten. Returns `false` if that is impossible.
-    pub(super) async fn repair(self: &Arc<Self>, id: ObjectId) -> Result<bool, SqlError> {
+    /// Repairs a table whose definition was overwritten. If that is impossible, it stays damaged.
+    pub(super) async fn repair(self: &Arc<Self>, id: ObjectId) -> Result<(), SqlError> {
         let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
-        let whole = read(&txn).await?;
+        let whole = read_stored(&txn).await?;
         if !whole.damaged().any(|(table, damage)| table.id == id && damage.is_overwritten) {
-            return Ok(true);
+            return Ok(());
         }
-        let Some(table) = earlier_definition(&txn, id).await? else { return Ok(false) };
+        let Some(table) = earlier_definition(&txn, id).await? else { return Ok(()) };
         let version = whole.version() + 1;
         let writes = [put_table(&table)?, put_version(version)];
         if check_writes(&whole, &writes).is_err() {
-            return Ok(false);
+            return Ok(());
         }
         writes.into_iter().try_for_each(|write| txn.write(write))?;
         txn.commit_writes().await?;
         txn.end();
         tracing::warn!(table = table.name.dotted(), "an overwritten definition was brought back");
-        self.announce_once(Some(version)).await.map(|()| true)
+        self.announce_once(Some(version)).await
     }
 }

@@ -7,19 +7,16 @@ use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::collations::CollationDef;
-use crate::ids::ObjectId;
 use crate::kv::WriteOp;
 use crate::listed::ListedDef;
 use crate::names::is_temporary;
-use crate::roles::defaults::id_of;
-use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings, predefined};
+use crate::roles::{AccessDef, FIRST, RoleDef, SystemSettings};
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
 use crate::sequences::{SequenceDef, SequenceState};
 use crate::store::change::{CatalogChange, after};
 use crate::store::codec;
 use crate::store::codec::Definition;
-use crate::store::entries::database_of_entry;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::store::type_rows::TypeRow;
 use crate::tables::TableDef;
@@ -47,19 +44,19 @@ pub struct Definitions {
     pub collations: Vec<CollationDef>,
     /// Sequences.
     pub sequences: Vec<SequenceBackup>,
-    /// Views, from format 7 of the cluster on.
+    /// Views.
     pub views: Vec<ViewDef>,
-    /// Schemas, from format 8 of the cluster on.
+    /// Schemas.
     pub schemas: Vec<SchemaDef>,
-    /// All roles except the first, with their password verifiers, from cluster format 11 on.
+    /// All roles except the first, with their password verifiers.
     pub roles: Vec<RoleDef>,
-    /// The owner and the privileges of each object, from cluster format 11 on.
+    /// The owner and the privileges of each object.
     pub access: Vec<AccessDef>,
-    /// What `ALTER SYSTEM` has set, from format 12 of the cluster on.
+    /// What `ALTER SYSTEM` has set.
     pub system: SystemSettings,
-    /// Functions and procedures, from cluster format 18 on.
+    /// Functions and procedures.
     pub routines: Vec<RoutineDef>,
-    /// Listed objects, including those that are stored as entries.
+    /// Listed objects.
     pub listed: Vec<ListedDef>,
 }
 
@@ -84,44 +81,6 @@ struct Stored {
     listed: Vec<ListedDef>,
 }
 
-/// Puts the definitions that were entries back into the rows of their databases, so that earlier
-/// releases can restore them.
-fn store_entries(listed: &mut Vec<ListedDef>, access: &mut Vec<AccessDef>) {
-    listed.retain(|def| {
-        let Some(database) = database_of_entry(def.id) else { return true };
-        let place = access.iter().position(|row| row.on == On::Object(def.id));
-        let owner = place.map_or(FIRST, |place| access.remove(place).owner);
-        let row = access.iter_mut().find(|row| row.on == On::Database(database));
-        row.into_iter().for_each(|row| row.add_entry(def, owner));
-        false
-    });
-}
-
-impl Stored {
-    /// Turns the entries in the rows of databases into definitions.
-    fn load_entries(&mut self) {
-        let is_role = |id| {
-            id == FIRST
-                || predefined::oid(id).is_some()
-                || self.roles.iter().any(|role| role.id == id)
-        };
-        let mut owners = Vec::new();
-        for row in self.access.iter_mut().filter(|row| row.has_entries()) {
-            let public = self.schemas.iter().find(|def| def.id == id_of(row.on));
-            let database = public.and_then(|def| def.name.database.as_deref());
-            if database.is_some() || id_of(row.on) == ObjectId(0) {
-                for (def, owner) in row.entries(database, is_role) {
-                    self.listed.push(def);
-                    owners.push(owner);
-                }
-            }
-            *row = row.without_entries();
-        }
-        self.access.extend(owners);
-        self.access.sort_by_key(|row| row.on);
-    }
-}
-
 impl From<Definitions> for Stored {
     fn from(definitions: Definitions) -> Self {
         let Definitions {
@@ -131,12 +90,11 @@ impl From<Definitions> for Stored {
             views,
             schemas,
             roles,
-            mut access,
+            access,
             system,
             routines,
-            mut listed,
+            listed,
         } = definitions;
-        store_entries(&mut listed, &mut access);
         let collations = collations.into_iter().map(TypeRow::from);
         let mut types = Vec::from_iter(types.into_iter().map(TypeRow::from).chain(collations));
         types.sort_by_key(|row| row.id);
@@ -145,8 +103,7 @@ impl From<Definitions> for Stored {
 }
 
 impl From<Stored> for Definitions {
-    fn from(mut stored: Stored) -> Self {
-        stored.load_entries();
+    fn from(stored: Stored) -> Self {
         let Stored {
             types: rows,
             sequences,
@@ -199,7 +156,7 @@ impl Definitions {
         let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
         let roles = catalog.access().roles().filter(|role| role.id != FIRST);
         let roles = roles.map(|role| RoleDef::clone(role)).collect();
-        let access = catalog.access().objects().map(|def| def.without_entries()).collect();
+        let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
         let listed = catalog.all_listed().cloned().collect();
         let system = catalog.access().system.clone();
         let routines = catalog.routines().filter(|def| kept(&def.name));

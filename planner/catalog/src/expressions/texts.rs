@@ -13,7 +13,6 @@ use quorate_types::names::QualifiedName;
 use crate::ids::{ColumnId, ObjectId};
 use crate::references::{Referrer, Text};
 use crate::routines::RoutineDef;
-use crate::store::objects::Link;
 use crate::store::snapshot::{self, CatalogSnapshot};
 use crate::tables::TableDef;
 use crate::tables::columns::ColumnDef;
@@ -75,17 +74,6 @@ impl Role {
 pub type Rewrite<'f> = &'f mut dyn FnMut(&str, &Role) -> SqlResult<Option<String>>;
 
 impl CatalogSnapshot {
-    /// Whether all definitions have their stored form.
-    pub fn is_resolved(&self) -> bool {
-        let is_done = |table: &Arc<TableDef>| {
-            table.resolved && table.materialized.iter().all(|query| query.uses.is_some())
-        };
-        self.linked_tables(Link::Unfinished).all(is_done)
-            && self.linked(Link::Unfinished).all(|id| self.view_by_id(id).is_none())
-            && self.types().all(|def| def.is_resolved())
-            && !self.routines().any(|def| def.lacks_form())
-    }
-
     /// The name of an object other than a schema.
     pub fn name_by_id(&self, id: ObjectId) -> Option<&QualifiedName> {
         let table = self.table_by_id(id).map(|def| &def.name);

@@ -2,7 +2,6 @@
 //! search objects, event triggers, publications, extensions, operators and casts. They have an
 //! owner, but no privileges.
 
-pub(crate) mod entry;
 pub mod events;
 mod lookup;
 pub mod operators;

@@ -320,7 +320,7 @@ impl Referrer for AccessDef {
             columns,
             settings,
             defaults,
-            // A catalog has these as definitions too.
+            // The migration makes definitions of these, and no copy has them.
             extensions: _,
             listed: _,
             built_in,

@@ -1,11 +1,10 @@
 //! The default privileges: the grants on objects that are created later. A database's row has
-//! them. Formats before 24 keep them with the creating role, where they apply to all databases.
+//! them.
 
 use quorate_types::names::PUBLIC;
 
 use super::grants::{add_grant, first_grants};
-use super::{AccessDef, DefaultGrant, DefaultPrivileges, FIRST, Grant, On, RoleDef, Scope, Sort};
-use crate::databases::copies::Definitions;
+use super::{DefaultPrivileges, Grant, On, Scope, Sort};
 use crate::ids::ObjectId;
 use crate::store::snapshot::CatalogSnapshot;
 
@@ -36,60 +35,6 @@ pub fn change_entry(
     }
 }
 
-/// Whether a role has default privileges of an earlier format.
-pub fn has_old_defaults(role: &RoleDef) -> bool {
-    role.hides_routines || !role.defaults.is_empty()
-}
-
-/// Adds those of them that apply to a database with these schemas to its list.
-fn add_old_defaults(
-    all: &mut Vec<DefaultPrivileges>,
-    role: &RoleDef,
-    database: ObjectId,
-    has_schema: &impl Fn(ObjectId) -> bool,
-) {
-    if role.hides_routines {
-        let hide = |grants: &mut Vec<Grant>| grants.retain(|grant| grant.to.is_some());
-        change_entry(all, (role.id, Scope::Database, Sort::Routine), hide);
-    }
-    for DefaultGrant { schema, sort, grant } in &role.defaults {
-        let scope = match *schema {
-            None => Scope::Database,
-            Some(id) if id == database => Scope::Public,
-            Some(id) if has_schema(id) => Scope::Schema(id),
-            Some(_) => continue,
-        };
-        let grant = Grant { by: role.id, ..grant.clone() };
-        change_entry(all, (role.id, scope, *sort), |all| add_grant(all, &grant));
-    }
-}
-
-impl Definitions {
-    /// Gives each database of a backup the default privileges that its roles have for it.
-    pub fn move_old_defaults(&mut self) {
-        let publics = self.schemas.iter().filter(|def| def.name.local == PUBLIC);
-        let others = publics.map(|def| (def.id, def.name.database.as_deref()));
-        for (database, name) in others.chain([(ObjectId(0), None)]) {
-            let has_schema = |id| {
-                self.schemas.iter().any(|def| def.id == id && def.name.database.as_deref() == name)
-            };
-            let on = On::Database(database);
-            let known = self.access.iter().find(|row| row.on == on);
-            let mut row = known.cloned().unwrap_or_else(|| AccessDef::new(on, FIRST));
-            for role in &self.roles {
-                add_old_defaults(&mut row.defaults, role, database, &has_schema);
-            }
-            match self.access.iter_mut().find(|known| known.on == on) {
-                Some(known) => *known = row,
-                None => self.access.extend((!row.defaults.is_empty()).then_some(row)),
-            }
-        }
-        for role in &mut self.roles {
-            (role.defaults, role.hides_routines) = (Vec::new(), false);
-        }
-    }
-}
-
 /// The id of what rights are on.
 pub fn id_of(on: On) -> ObjectId {
     let (On::Object(id) | On::Public(id) | On::Database(id)) = on;
@@ -97,28 +42,9 @@ pub fn id_of(on: On) -> ObjectId {
 }
 
 impl CatalogSnapshot {
-    /// Whether some role has default privileges of an earlier format.
-    pub fn has_defaults_of_roles(&self) -> bool {
-        self.access().roles().any(|role| has_old_defaults(role))
-    }
-
     /// The default privileges in this database.
     pub fn default_privileges(&self) -> Vec<DefaultPrivileges> {
-        self.defaults_in(id_of(self.database()), |schema| self.schema_by_id(schema).is_some())
-    }
-
-    /// The default privileges in a database with these schemas, including those of roles.
-    pub fn defaults_in(
-        &self,
-        database: ObjectId,
-        has_schema: impl Fn(ObjectId) -> bool,
-    ) -> Vec<DefaultPrivileges> {
-        let stored = self.access().of(On::Database(database));
-        let mut all = stored.map(|def| def.defaults.clone()).unwrap_or_default();
-        for role in self.access().roles() {
-            add_old_defaults(&mut all, role, database, &has_schema);
-        }
-        all
+        self.access().of(self.database()).map(|def| def.defaults.clone()).unwrap_or_default()
     }
 
     /// The scope of a schema, if it exists.

@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 
 use self::predefined::ROLES;
 use crate::ids::{ColumnId, ObjectId};
-use crate::listed::entry::{Entry, ExtensionEntry};
 
 /// The id of the first role.
 pub const FIRST: ObjectId = ObjectId(0);
@@ -217,12 +216,12 @@ pub struct AccessDef {
     /// For a database: the privileges on the objects that are created in it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<DefaultPrivileges>,
-    /// For a database before format 36: the extensions that were created in it.
+    /// Extensions that only the migration reads. It empties the field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub extensions: Vec<ExtensionEntry>,
-    /// For a database before format 36: its other listed objects.
+    pub extensions: Vec<serde_json::Value>,
+    /// Other listed objects that only the migration reads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub listed: Vec<Entry>,
+    pub listed: Vec<serde_json::Value>,
     /// For a database: the built-in functions and languages whose privileges it has changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub built_in: Vec<BuiltInGrants>,
@@ -355,17 +354,6 @@ pub struct Membership {
     pub admin: bool,
 }
 
-/// A default privilege as formats before 24 store it, for all databases.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct DefaultGrant {
-    /// In this schema alone.
-    pub schema: Option<ObjectId>,
-    /// Objects of this sort.
-    pub sort: Sort,
-    /// The grant.
-    pub grant: Grant,
-}
-
 /// A role.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleDef {
@@ -387,10 +375,10 @@ pub struct RoleDef {
     /// The roles that it is a member of.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub member_of: Vec<Membership>,
-    /// Before format 24: the default privileges on the role's new objects.
+    /// Default privileges that only the migration reads. It empties the field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub defaults: Vec<DefaultGrant>,
-    /// Before format 24: whether `PUBLIC` may not execute the role's new routines.
+    pub defaults: Vec<serde_json::Value>,
+    /// Another default privilege that only the migration reads.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_routines: bool,
     /// For the first role: whether another role has ever been dropped.
@@ -559,12 +547,6 @@ impl Access {
     /// The recorded owners and privileges of all objects.
     pub fn objects(&self) -> impl Iterator<Item = &Arc<AccessDef>> {
         self.objects.values()
-    }
-
-    /// The recorded owners and privileges of the databases.
-    pub(crate) fn databases(&self) -> impl Iterator<Item = &Arc<AccessDef>> {
-        let all = On::Database(ObjectId(0))..=On::Database(ObjectId(u64::MAX));
-        self.objects.range(all).map(|(_, def)| def)
     }
 
     /// A role.

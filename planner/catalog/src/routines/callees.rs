@@ -7,7 +7,7 @@ use crate::store::snapshot::CatalogSnapshot;
 
 impl RoutineDef {
     /// The defaults, the body and the names of the settings, as one text.
-    pub(crate) fn code(&self) -> String {
+    pub fn code(&self) -> String {
         let settings = self.properties.settings.iter().map(|(name, _)| name.as_str());
         Vec::from_iter(self.defaults().chain([&*self.body]).chain(settings)).join(" ")
     }

@@ -4,6 +4,7 @@
 //! under its id: a format byte and the definition as JSON. Each object's privileges have a row in
 //! the same format, and so has the placement of storage without a table.
 //! One more row holds the catalog version. Every DDL statement writes it, so that two conflict.
+//! Another holds the level to which the migration has lifted the rows.
 
 use std::sync::Arc;
 
@@ -21,9 +22,8 @@ use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::kv::{Span, WriteOp};
 use crate::listed::ListedDef;
-use crate::references::Referrer;
 use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings};
-use crate::routines::{BodyForm, RoutineDef};
+use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
 use crate::sequences::SequenceDef;
 use crate::tables::TableDef;
@@ -65,6 +65,9 @@ const PLACEMENT_TAG: u8 = 0x0a;
 
 /// The key tag of listed objects.
 const LISTED_TAG: u8 = 0x0b;
+
+/// The key tag of the level.
+const LEVEL_TAG: u8 = 0x0c;
 
 /// The byte after the privileges tag if the object is a relation, type or schema.
 const OF_OBJECT: u8 = 0;
@@ -133,6 +136,16 @@ pub fn put_version(version: u64) -> WriteOp {
     WriteOp::put(version_key(), value)
 }
 
+/// The row of the level.
+pub fn level_key() -> Bytes {
+    keys::system_key(SystemClass::Catalog, &[LEVEL_TAG])
+}
+
+/// The write that records the level of the catalog's rows.
+pub fn put_level(level: u32) -> WriteOp {
+    WriteOp::put(level_key(), [&[FORMAT][..], level.to_string().as_bytes()].concat())
+}
+
 /// The row of a sequence.
 pub fn sequence_key(id: ObjectId) -> Bytes {
     key_of(SEQUENCE_TAG, id)
@@ -146,38 +159,6 @@ pub fn routine_key(id: ObjectId) -> Bytes {
 /// The write that stores a routine's definition.
 pub fn put_routine(def: &RoutineDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(routine_key(def.id), definition(def)?))
-}
-
-/// The resolved body of a routine whose row has the body that release 0.1.0 has stored.
-#[derive(Serialize, serde::Deserialize)]
-struct ResolvedBody {
-    resolved: Option<String>,
-}
-
-/// The write that stores a converted routine so that release 0.1.0 still runs its own text.
-pub fn put_converted_routine(def: &RoutineDef) -> SqlResult<WriteOp> {
-    #[derive(Serialize)]
-    struct Row {
-        #[serde(flatten)]
-        def: RoutineDef,
-        #[serde(flatten)]
-        beside: ResolvedBody,
-    }
-    let Some(body) = def.written.clone() else { return put_routine(def) };
-    let beside = ResolvedBody { resolved: Some(def.body.clone()) };
-    let row = Row { def: RoutineDef { body, form: None, written: None, ..def.clone() }, beside };
-    Ok(WriteOp::put(routine_key(def.id), definition(&row)?))
-}
-
-fn decode_routine(value: &[u8]) -> SqlResult<RoutineDef> {
-    let mut def: RoutineDef = decode(value)?;
-    if def.form.is_none()
-        && let Some(resolved) = decode::<ResolvedBody>(value)?.resolved
-    {
-        def.written = Some(std::mem::replace(&mut def.body, resolved));
-        def.form = Some(BodyForm::Converted);
-    }
-    Ok(def)
 }
 
 /// The row of a listed object.
@@ -355,7 +336,7 @@ pub fn definition_in(write: &WriteOp) -> SqlResult<Option<Definition>> {
         Some(&SEQUENCE_TAG) => Some(Definition::Sequence(decode(value)?)),
         Some(&VIEW_TAG) => Some(Definition::View(decode(value)?)),
         Some(&SCHEMA_TAG) => Some(Definition::Schema(decode(value)?)),
-        Some(&ROUTINE_TAG) => Some(Definition::Routine(decode_routine(value)?)),
+        Some(&ROUTINE_TAG) => Some(Definition::Routine(decode(value)?)),
         Some(&LISTED_TAG) => Some(Definition::Listed(decode(value)?)),
         _ => None,
     })
@@ -376,6 +357,7 @@ pub fn decode_version(value: Option<&[u8]>) -> SqlResult<u64> {
 /// A change of one row of the catalog.
 pub(crate) enum RowChange {
     Version(u64),
+    Level(Option<u32>),
     /// The object that the row had, and the one that it has now.
     Object(Option<Object>, Option<Object>),
     Role(ObjectId, Option<RoleDef>),
@@ -405,6 +387,7 @@ impl RowChange {
         let change = match rest {
             _ if stand_in.is_some() && value.is_none() => object(Object::Table, stand_in, None),
             [VERSION_TAG, ..] => Ok(Self::Version(decode_version(value)?)),
+            [LEVEL_TAG, ..] => Ok(Self::Level(value.map(decode).transpose()?)),
             [TABLE_TAG, ..] => {
                 object(Object::Table, catalog.table_by_id(id), value.map(sound_table))
             }
@@ -421,7 +404,7 @@ impl RowChange {
             [VIEW_TAG, ..] => object(Object::View, catalog.views.get(&id), value.map(decode)),
             [SCHEMA_TAG, ..] => object(Object::Schema, catalog.schemas.get(&id), value.map(decode)),
             [ROUTINE_TAG, ..] => {
-                object(Object::Routine, catalog.routine_by_id(id), value.map(decode_routine))
+                object(Object::Routine, catalog.routine_by_id(id), value.map(decode))
             }
             [LISTED_TAG, ..] => object(Object::Listed, catalog.listed.get(&id), value.map(decode)),
             [ROLE_TAG, ..] => Ok(Self::Role(id, value.map(decode).transpose()?)),
@@ -467,13 +450,10 @@ pub fn decode_table(value: &[u8]) -> SqlResult<TableDef> {
 
 /// Decodes a table's definition and checks the invariants of [`TableDef`].
 fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
-    let mut table = decode_table(value)?;
+    let table = decode_table(value)?;
     if table.before.as_ref().is_some_and(|before| before.id != table.id) {
         return Err(SqlError::corrupt("it was copied while it was altered, and lacks its rows"));
     }
-    // There is nothing to convert in such a table of an earlier release.
-    let has_domain = table.columns.iter().any(|column| column.domain.is_some());
-    table.resolved |= !has_domain && table.partitioning.is_none() && table.texts().is_empty();
     table.check().map_err(|why| {
         SqlError::corrupt(format!("the catalog is damaged: table {}: {why}", table.name))
     })?;

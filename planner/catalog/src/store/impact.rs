@@ -10,8 +10,7 @@ use quorate_types::error::{SqlError, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::change::CatalogChange;
-use super::codec::{access_key, catalog_span, listed_key, object_in, rights_in, version_key};
-use super::entries::database_of_entry;
+use super::codec::{catalog_span, level_key, object_in, rights_in, version_key};
 use super::objects::Link;
 use super::snapshot::CatalogSnapshot;
 use super::type_rows::name_in_row;
@@ -181,12 +180,12 @@ pub fn is_of_session(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
 }
 
 impl CatalogChange {
-    /// The keys of the catalog that the change writes, without that of the version.
+    /// The keys of the catalog that the change writes, without the version and the level.
     fn keys(&self) -> impl Iterator<Item = &[u8]> {
         let span = catalog_span();
-        let version = version_key();
+        let marks = [version_key(), level_key()];
         let keys = self.writes.iter().map(|write| &write.key);
-        keys.filter(move |key| span.contains(key) && **key != version).map(|key| &key[..])
+        keys.filter(move |key| span.contains(key) && !marks.contains(key)).map(|key| &key[..])
     }
 
     /// Whether the change concerns only temporary objects, which no other session uses.
@@ -249,12 +248,6 @@ impl LockSet {
         change: &CatalogChange,
     ) {
         for key in change.keys() {
-            // Until a listed object has a row, the format may be one that stores it as an entry.
-            let is_listed = object_in(key).is_some_and(|id| listed_key(id) == key);
-            if is_listed && old.listed().all(|def| database_of_entry(def.id).is_some()) {
-                let row = access_key(old.database());
-                self.add(old, tag_of(&row[..]), TableMode::ShareUpdateExclusive);
-            }
             match object_in(key) {
                 Some(id) if is_of_session(old, id) => {}
                 Some(id) => self.add_object((old, new), id),

@@ -6,15 +6,13 @@ use std::sync::Arc;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 
-use super::codec::{RowChange, object_in, rights_in};
+use super::codec::{RowChange, object_in};
 use super::damage::BadRow;
-use super::entries::database_of_entry;
 use super::objects::{Link, Object, links_of};
 use super::snapshot::CatalogSnapshot;
-use crate::ids::ObjectId;
 
-/// The catalog from all rows of [`catalog_span`](crate::catalog_span). A definition that cannot be
-/// used gets a stand-in (rule D8).
+/// The catalog as the rows of [`catalog_span`](crate::catalog_span) store it, which may have yet to
+/// be lifted. A definition that cannot be used gets a stand-in (rule D8).
 ///
 /// # Errors
 /// `XX001` if the version, the first role or the cluster's settings cannot be read.
@@ -52,9 +50,6 @@ pub fn decode_catalog<'a>(
     for row in bad.into_iter().chain(clashing) {
         catalog.insert(Object::Table(Arc::new(row.stand_in(&catalog))))?;
     }
-    for database in Vec::from_iter(catalog.databases_with_entries()) {
-        catalog.add_entries(database)?;
-    }
     Ok(catalog)
 }
 
@@ -63,8 +58,6 @@ struct Loaded {
     next: CatalogSnapshot,
     removed: Vec<Object>,
     added: Vec<Object>,
-    /// The databases whose entries are removed, and must be read anew.
-    reread: BTreeSet<ObjectId>,
 }
 
 impl CatalogSnapshot {
@@ -72,6 +65,7 @@ impl CatalogSnapshot {
     fn apply(&mut self, change: RowChange) -> (Option<Object>, Option<Object>) {
         match change {
             RowChange::Version(version) => self.version = version,
+            RowChange::Level(level) => self.level = level,
             RowChange::Object(old, new) => return (old, new),
             RowChange::Role(id, def) => Arc::make_mut(&mut self.access).set_role(id, def),
             RowChange::Rights(on, def) => Arc::make_mut(&mut self.access).set_rights(on, def),
@@ -93,21 +87,14 @@ impl CatalogSnapshot {
         let mut added = Vec::new();
         let mut last_values = BTreeMap::<&[u8], _>::new();
         last_values.extend(rows);
-        // The change of a statement writes the definitions of entries, until it is stored.
-        let mut subjects = last_values.keys().filter_map(|key| object_in(key).or(rights_in(key)));
-        let is_stored = subjects.all(|id| database_of_entry(id).is_none());
-        let mut reread = BTreeSet::new();
         for (key, value) in last_values {
-            let change = RowChange::of(self, key, value)?;
-            reread.extend(self.entries_changed_by(&change).into_iter().filter(|_| is_stored));
-            let (old, new) = next.apply(change);
+            let (old, new) = next.apply(RowChange::of(self, key, value)?);
             removed.extend(old);
             added.extend(new);
         }
         // Objects may exchange their names, so all are removed before any is added.
         removed.iter().for_each(|object| next.remove(object));
-        removed.extend(reread.iter().flat_map(|database| next.remove_entries(*database)));
-        Ok(Loaded { next, removed, added, reread })
+        Ok(Loaded { next, removed, added })
     }
 
     /// The catalog after some rows were written or deleted. The last value of a key counts.
@@ -118,11 +105,8 @@ impl CatalogSnapshot {
         &self,
         rows: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> SqlResult<Self> {
-        let Loaded { mut next, removed, mut added, reread } = self.load(rows)?;
+        let Loaded { mut next, removed, added } = self.load(rows)?;
         added.iter().try_for_each(|object| next.insert(object.clone()))?;
-        for database in reread {
-            added.extend(next.add_entries(database)?);
-        }
         next.update_databases(&removed, &added)?;
         Ok(next)
     }
@@ -142,7 +126,7 @@ impl CatalogSnapshot {
         };
         let blame =
             |name: &QualifiedName, why: &str| refusal(format!("\"{}\": {why}.", name.dotted()));
-        let Loaded { mut next, removed, added, reread: _ } =
+        let Loaded { mut next, removed, added } =
             self.load(rows).map_err(|error| refusal(error.message.clone()))?;
         for object in &added {
             if let Some(why) = next.obstacle_to(object) {
@@ -151,7 +135,7 @@ impl CatalogSnapshot {
             next.insert(object.clone())?;
         }
         let exists = |id| next.table_by_id(id).is_some() || next.routine_by_id(id).is_some();
-        // A reference that an earlier release has left dangling does not block other changes.
+        // A reference that dangles already does not block other changes.
         let mut known: BTreeSet<Link> = removed.iter().flat_map(Object::links).collect();
         for object in &removed {
             if let Object::Table(def) = object {

@@ -5,7 +5,6 @@
 //!   `loading`: makes a snapshot from them;
 //!   `damage`, `stand_in`: the definitions that cannot be used.
 //! * [`kinds`]: the kinds of definitions.
-//! * [`entries`], [`entry_writes`]: read and write listed objects in formats before 36.
 //! * [`change`]: the writes that make the next snapshot; [`impact`]: whom they disturb.
 //! * [`lookups`]: what a plan depends on; `placements`: where keys belong;
 //!   `kept_placements`: also those of no table, each with a `kept_placement`.
@@ -13,8 +12,6 @@
 pub mod change;
 pub mod codec;
 mod damage;
-pub mod entries;
-pub mod entry_writes;
 pub mod impact;
 pub(crate) mod kept_placement;
 mod kept_placements;

@@ -67,9 +67,9 @@ pub enum Link {
     Expiry,
     /// A table is or has been a reference table.
     Reference,
-    /// A table or a view is being changed, or waits to be converted from an earlier format.
+    /// A table is being changed, or has an index that awaits a rebuild.
     Unfinished,
-    /// A table stores values of expressions that an earlier release has computed.
+    /// A table stores values of expressions that were computed before the newest change of results.
     OlderMeanings,
     /// A table stands in for a definition that cannot be used.
     Damaged,
@@ -177,8 +177,7 @@ impl Object {
         let mut links = match self {
             Self::Table(def) => links_of(def),
             Self::Sequence(def) => Vec::from_iter(def.owner.map(|(table, _)| Link::OwnedBy(table))),
-            Self::View(def) => Vec::from_iter(def.uses.is_none().then_some(Link::Unfinished)),
-            Self::Type(_) | Self::Collation(_) | Self::Routine(_) => Vec::new(),
+            Self::View(_) | Self::Type(_) | Self::Collation(_) | Self::Routine(_) => Vec::new(),
             Self::Schema(_) | Self::Listed(_) => return Vec::new(),
         };
         links.push(Link::of_schema(self.name().parent()));
@@ -192,8 +191,6 @@ pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
     let is_placed = table.gc_window_s.is_some() || table.is_placed();
     let is_unfinished = table.before.is_some()
         || table.held
-        || !table.resolved
-        || table.materialized.iter().any(|query| query.uses.is_none())
         || table.indexes.iter().any(|index| index.stale || index.is_being_built());
     let single = [
         table.partition_of.as_ref().map(|of| Link::PartitionOf(of.parent)),

@@ -44,6 +44,7 @@ type ByName<T> = HashTrieMapSync<QualifiedName, T>;
 #[derive(Debug, Clone, Default)]
 pub struct CatalogSnapshot {
     pub(crate) version: u64,
+    pub(super) level: Option<u32>,
     /// A sum of hashes of the tables' storage parameters, which change without raising the version.
     parameters: u64,
     tables: ById<TableDef>,
@@ -375,11 +376,6 @@ impl CatalogSnapshot {
 
     /// Replaces a view by another version of it that has the same name.
     pub fn replace_view(&mut self, view: ViewDef) {
-        let link = (Link::Unfinished, view.id);
-        match view.uses {
-            Some(_) => _ = self.links.remove_mut(&link),
-            None => self.links.insert_mut(link),
-        }
         self.views.insert_mut(view.id, Arc::new(view));
         self.seen_from = Arc::default();
     }
@@ -500,6 +496,11 @@ impl CatalogSnapshot {
     /// Raised by every DDL statement that changes what a transaction does.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// The level to which the migration has lifted the stored rows. Only a whole catalog has one.
+    pub fn level(&self) -> Option<u32> {
+        self.level
     }
 
     /// All tables, by id.

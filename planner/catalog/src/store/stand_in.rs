@@ -9,6 +9,6 @@ pub struct Damage {
     pub key: Bytes,
     /// What is wrong, as a clause.
     pub reason: String,
-    /// Release 0.1.0 has written the definition of a copy over the right one.
+    /// The definition of a copy was written over the right one.
     pub is_overwritten: bool,
 }

@@ -63,7 +63,8 @@ pub(crate) fn exchange(table: &mut TableDef, copy: IndexId) {
     let training = table.indexes[new].training.take();
     table.indexes[new].training = std::mem::replace(&mut table.indexes[old].training, training);
     // Until it is dropped, the original is what is left of the stale entries.
-    table.indexes[new].stale = std::mem::take(&mut table.indexes[old].stale);
+    let is_stale = table.indexes[new].stale;
+    table.indexes[new].stale = std::mem::replace(&mut table.indexes[old].stale, is_stale);
     table.indexes[new].state = IndexState::Withdrawn;
 }
 

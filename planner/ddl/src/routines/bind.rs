@@ -57,7 +57,7 @@ pub(crate) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
 }
 
 /// The search path that a routine's `SET` clause gives it.
-pub(crate) fn own_path(def: &RoutineDef, catalog: &CatalogSnapshot) -> Option<Path> {
+pub fn own_path(def: &RoutineDef, catalog: &CatalogSnapshot) -> Option<Path> {
     let (_, value) = def.properties.settings.iter().find(|(name, _)| name == "search_path")?;
     let owner = catalog.access().name_of(catalog.access().owner(On::Object(def.id)));
     Some(SearchPath::parse(value)?.in_catalog(catalog, owner))

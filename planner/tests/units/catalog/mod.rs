@@ -2,7 +2,6 @@
 
 mod bounds;
 mod ddl;
-mod features;
 mod hba;
 mod options;
 mod placements;

@@ -1,6 +1,6 @@
 //! The texts that releases before format 43 parsed differently.
 
-use quorate_planner::ddl::regrouped_word;
+use quorate_planner::upgrade::regrouped::in_text as regrouped_word;
 
 #[test]
 fn texts_with_another_meaning_are_found() {

@@ -82,7 +82,7 @@ pub fn in_text(sql: &str) -> Option<String> {
 }
 
 /// The same in the routines that a stored expression may call.
-pub(super) fn in_routines(catalog: &CatalogSnapshot, sql: &str) -> Option<String> {
+pub(crate) fn in_routines(catalog: &CatalogSnapshot, sql: &str) -> Option<String> {
     let named = catalog.named_in(sql);
     let (mut called, mut others): (Vec<_>, Vec<_>) =
         catalog.routines().partition(|def| named.contains(&def.id));

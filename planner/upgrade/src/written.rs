@@ -1,25 +1,23 @@
 //! Resolves the definitions that earlier releases stored as they were written.
 
-pub(crate) mod meanings;
-mod old_bodies;
-pub(crate) mod regrouped;
-pub(crate) mod subscripts;
-
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quorate_bind::SystemTables;
 use quorate_bind::resolve::ResolvedQuery;
-use quorate_bind::settings::{assign, may_have_differed};
+use quorate_bind::settings::assign;
+use quorate_bind::tree::{Expr as Bound, Kind};
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{parse, with_settings_parts};
 use quorate_catalog::names::{Path, public_alone};
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::{self, codec};
-use quorate_catalog::views::{Reads, Uses, ViewDef};
+use quorate_catalog::views::{Reads, ViewDef};
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnDef, ObjectId, Referrer, TableDef, TypeDef, TypeKind,
 };
+use quorate_ddl::bind::Build;
+use quorate_ddl::views_in_order;
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
@@ -27,19 +25,20 @@ use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
-use quorate_types::{FormatSettings, style};
+use quorate_types::{FormatSettings, PgType, Simple, style};
 use sqlparser::ast::{self, Expr, SelectItem, SetExpr, TableFactor};
 
-pub use self::old_bodies::earlier_changes;
-use crate::bind::Build;
-use crate::renames::views_in_order;
+use crate::{old_bodies, regrouped};
 
-/// Converts the definitions of one database. A table that is being altered is left for later.
+/// Converts the definitions of one database.
 pub(crate) fn convert(
     before: &CatalogSnapshot,
     system: &dyn SystemTables,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
+    if is_resolved(before) {
+        return Ok(());
+    }
     // The texts meant what they meant to a session that had changed no setting.
     let mut settings = FormatSettings::default();
     for (name, value) in before.access().settings(before.database(), None) {
@@ -47,7 +46,7 @@ pub(crate) fn convert(
         let _ = assign(&mut settings, &format!("{name}={value}"));
     }
     let mut conversion =
-        Conversion { catalog: Arc::new(before.clone()), system, warnings: Vec::new() };
+        Conversion { catalog: Arc::new(before.clone()), system, warnings: Vec::new(), failures: 0 };
     style::with(settings, || {
         conversion.domains(change)?;
         conversion.catalog = Arc::new(after(before, change)?);
@@ -60,11 +59,18 @@ pub(crate) fn convert(
         old_bodies::convert(&catalog, system, change)
     })?;
     change.notices.append(&mut conversion.warnings);
-    if !change.writes.is_empty() {
-        change.version = before.version() + 1;
-        change.writes.push(codec::put_version(change.version));
-    }
     Ok(())
+}
+
+/// Whether all definitions have their stored form.
+fn is_resolved(catalog: &CatalogSnapshot) -> bool {
+    let is_done = |table: &Arc<TableDef>| {
+        table.resolved && table.materialized.iter().all(|query| query.uses.is_some())
+    };
+    catalog.tables().all(is_done)
+        && catalog.views().all(|view| view.uses.is_some())
+        && catalog.types().all(|def| def.is_resolved())
+        && !catalog.routines().any(|def| def.lacks_form())
 }
 
 struct Conversion<'a> {
@@ -72,6 +78,8 @@ struct Conversion<'a> {
     catalog: Arc<CatalogSnapshot>,
     system: &'a dyn SystemTables,
     warnings: Vec<SqlError>,
+    /// The number of texts that have stayed as they were.
+    failures: usize,
 }
 
 impl Conversion<'_> {
@@ -92,6 +100,7 @@ impl Conversion<'_> {
             Ok(resolved) => return Some(resolved),
             Err(error) => error,
         };
+        self.failures += 1;
         let name = object.sql();
         let message = format!("a definition of {name} cannot be converted: {}", error.message);
         self.warnings.push(
@@ -133,7 +142,7 @@ impl Conversion<'_> {
             self.warnings.push(
                 SqlError::new(SqlState::WARNING, message)
                     .with_detail(format!("Every writer now computes {resolved}."))
-                    .with_hint("The changelog of format 17 says how to correct the rows."),
+                    .with_hint("The page on upgrading in the manual says how to correct the rows."),
             );
         }
         Some(resolved)
@@ -142,24 +151,29 @@ impl Conversion<'_> {
     fn domains(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
         for def in Arc::clone(&self.catalog).types().filter(|def| !def.is_resolved()) {
             let mut new = TypeDef::clone(def);
+            let failures = self.failures;
             new.rewrite(&mut |sql, role| Ok(self.expression((&def.name, sql), None, role)))?;
             if let TypeKind::Domain(domain) = &mut new.kind {
-                domain.resolved = true;
+                domain.resolved = self.failures == failures;
             }
-            change.writes.push(codec::put_type(&new)?);
+            if new != **def {
+                change.writes.push(codec::put_type(&new)?);
+            }
         }
         Ok(())
     }
 
     fn tables(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
-        for table in Arc::clone(&self.catalog).tables().filter(|table| is_ready(table)) {
-            if table.resolved {
-                continue;
-            }
-            let mut new = TableDef { resolved: true, ..TableDef::clone(table) };
+        for table in Arc::clone(&self.catalog).tables().filter(|table| !table.resolved) {
+            let mut new = TableDef::clone(table);
+            let failures = self.failures;
             new.rewrite(&mut |sql, role| {
                 Ok(self.expression((&table.name, sql), Some(table), role))
             })?;
+            new.resolved = self.failures == failures;
+            if new == **table {
+                continue;
+            }
             let path = public_alone();
             let build = Build::stored(&self.catalog, &path, self.system);
             for (old, index) in table.indexes.iter().zip(&mut new.indexes) {
@@ -182,13 +196,13 @@ impl Conversion<'_> {
     fn collated_calls(&self, change: &mut CatalogChange) -> SqlResult<()> {
         let path = public_alone();
         let build = Build::stored(&self.catalog, &path, self.system);
-        for table in self.catalog.tables().filter(|table| is_ready(table)) {
+        for table in self.catalog.tables().filter(|table| table.damage.is_none()) {
             let is_affected = |part: &&ColumnDef| {
                 let is_old = |id: &ObjectId| {
                     self.catalog.routine_by_id(*id).is_some_and(|def| def.lacks_form())
                 };
                 let sql = part.generated.as_deref().unwrap_or_default();
-                let is_collated = |expr: &quorate_bind::tree::Expr| {
+                let is_collated = |expr: &Bound| {
                     Collated::in_type(element_of(expr.ty).unwrap_or(expr.ty)).is_some()
                 };
                 self.catalog.named_in(sql).into_iter().any(|id| is_old(&id))
@@ -237,34 +251,42 @@ impl Conversion<'_> {
 
     fn views(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
         for view in views_in_order(&self.catalog).iter().filter(|view| view.uses.is_none()) {
-            let mut new = ViewDef { uses: Some(Uses::default()), ..ViewDef::clone(view) };
-            if let Some(query) = self.query(view.id, &view.sql, &view.reads) {
-                (new.sql, new.reads, new.uses) = (query.sql, query.reads, Some(query.uses));
-            }
+            let Some(query) = self.query(view.id, &view.sql, &view.reads) else { continue };
+            let mut new = ViewDef::clone(view);
+            (new.sql, new.reads, new.uses) = (query.sql, query.reads, Some(query.uses));
             change.writes.push(codec::put_view(&new)?);
             Arc::make_mut(&mut self.catalog).replace_view(new);
         }
-        for table in Arc::clone(&self.catalog).tables().filter(|table| is_ready(table)) {
+        for table in Arc::clone(&self.catalog).tables().filter(|table| table.damage.is_none()) {
             let mut new = TableDef::clone(table);
             let Some(stored) = new.materialized.as_mut().filter(|query| query.uses.is_none())
             else {
                 continue;
             };
-            stored.uses = Some(Uses::default());
             if let Some(query) = self.query(table.id, &stored.sql, &stored.reads) {
                 (stored.sql, stored.reads, stored.uses) =
                     (query.sql, query.reads, Some(query.uses));
+                store::change::changed(new, change)?;
             }
-            store::change::changed(new, change)?;
         }
         Ok(())
     }
 }
 
-fn is_ready(table: &TableDef) -> bool {
-    table.before.is_none()
-        && !table.held
-        && !table.indexes.iter().any(|index| index.is_being_built())
+/// Whether an earlier release may have given an expression another value. Those releases used each
+/// session's settings, and their results for inexact numbers, `citext` and others were corrected.
+#[recursive::recursive]
+fn may_have_differed(expr: &Bound) -> bool {
+    use PgType::{Bool, Enum, Json, Jsonb, Text, Uuid, Varchar};
+    let ty = element_of(expr.ty).unwrap_or(expr.ty);
+    let is_plain = ty.is_integer()
+        || matches!(ty, Bool | Text | Varchar(_) | Uuid | Json | Jsonb | Enum(_))
+        || matches!(ty, PgType::Simple(Simple::TsVector | Simple::RegConfig));
+    match (&expr.kind, expr.args.as_slice()) {
+        (Kind::Settings(_), _) => true,
+        (Kind::IsNull, [value]) if value.as_column().is_some() => false,
+        _ => !is_plain || expr.args.iter().any(may_have_differed),
+    }
 }
 
 /// A query with the meaning that releases up to format 12 gave to two of its forms.

@@ -12,13 +12,11 @@ use quorate_catalog::store::change::changed;
 use quorate_catalog::store::codec;
 use quorate_catalog::views::{Reads, ViewDef};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, Referrer, TableDef};
+use quorate_ddl::bind::Build;
 use quorate_syntax::tokens::{is_word, tokenize};
 use quorate_types::error::SqlResult;
 use quorate_types::{FormatSettings, style};
 use sqlparser::tokenizer::Token;
-
-use crate::apply::raise_version;
-use crate::bind::Build;
 
 /// The number of unqualified names with a subscript in a text.
 fn bare_names(sql: &str) -> usize {
@@ -41,18 +39,7 @@ fn qualified(sql: &str, resolve: impl FnOnce() -> SqlResult<String>) -> Option<S
     resolve().ok().filter(|new| bare_names(new) < count)
 }
 
-/// Whether a catalog may have a definition whose subscripts the upgrade changes.
-pub fn has_bare_subscripts(catalog: &CatalogSnapshot) -> bool {
-    let in_table = |table: &TableDef| {
-        table.materialized.iter().any(|query| bare_names(&query.sql) > 0)
-            || table.rules.policies.iter().any(|of| of.texts().any(|sql| bare_names(sql) > 0))
-    };
-    catalog.tables().any(|table| in_table(table))
-        || catalog.views().any(|view| bare_names(&view.sql) > 0)
-        || catalog.routines().any(|def| def.has_resolved_body() && bare_names(&def.body) > 0)
-}
-
-/// Resolves such definitions of one database again. A table that is being altered is left out.
+/// Resolves such definitions of one database again.
 pub(crate) fn qualify(
     before: &CatalogSnapshot,
     system: &dyn SystemTables,
@@ -63,9 +50,7 @@ pub(crate) fn qualify(
     let build = Build::stored(&catalog, &path, system);
     // As for a rename, the texts are bound as stored ones.
     let resolver = Resolver { renamed: Some(&catalog), ..build.resolver() };
-    style::with(FormatSettings::default(), || rewrite(before, &resolver, change))?;
-    raise_version(before, change);
-    Ok(())
+    style::with(FormatSettings::default(), || rewrite(before, &resolver, change))
 }
 
 fn rewrite(
@@ -92,7 +77,7 @@ fn rewrite(
     }
     for table in catalog.tables() {
         let has_texts = table.materialized.is_some() || !table.rules.policies.is_empty();
-        if !has_texts || table.before.is_some() || table.held || table.damage.is_some() {
+        if !has_texts || table.damage.is_some() {
             continue;
         }
         let mut new = TableDef::clone(table);

@@ -2,22 +2,24 @@
 //! marked for a rebuild. Rows stay as and where they are, which no query relies on: partitions are
 //! pruned only by plain columns.
 
-use quorate_catalog::meanings::CURRENT;
 use quorate_catalog::store::change::changed;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, Link, TableDef};
-use quorate_proto::Feature;
+use quorate_proto::MIXED_FORMAT_MIN;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use super::{is_ready, regrouped};
+use crate::meanings;
 
-/// Reviews the tables of one database. A table that is being altered is left for later.
-pub(crate) fn review(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
-    for table in catalog.linked_tables(Link::OlderMeanings).filter(|table| is_ready(table)) {
-        let changed_since = |format: u32, sql: &str| {
-            // The upgrade to format 43 has recorded that format without looking at the bodies.
-            let is_older = !Feature::Corrections.is_in(format);
-            let in_bodies = || is_older.then(|| regrouped::in_routines(catalog, sql)).flatten();
-            catalog.changed_since(format, table, sql).or_else(in_bodies)
+/// Reviews the tables of one database for the changes up to a format, which is 45 or the newest
+/// one. Their expressions then record that format.
+pub(crate) fn review(
+    catalog: &CatalogSnapshot,
+    up_to: u32,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for table in catalog.linked_tables(Link::OlderMeanings).filter(|table| table.damage.is_none()) {
+        let changed_since = |format: u32, sql: &str| match up_to {
+            MIXED_FORMAT_MIN => meanings::changed_since(catalog, format, table, sql),
+            _ => catalog.changed_since(format, table, sql),
         };
         let changed_in =
             |column: &ColumnDef| changed_since(column.computed_in, column.generated.as_deref()?);
@@ -45,8 +47,10 @@ pub(crate) fn review(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> S
             let found = warning(format!("the rows of {name} stay in their partitions"), &word);
             change.notices.push(found.with_hint("UPDATE moves them to those of their new keys."));
         }
-        new.recorded_formats().for_each(|format| *format = CURRENT);
-        changed(new, change)?;
+        new.recorded_formats().for_each(|format| *format = up_to.max(*format));
+        if new != **table {
+            changed(new, change)?;
+        }
     }
     Ok(())
 }

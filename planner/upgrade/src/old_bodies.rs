@@ -12,18 +12,34 @@ use std::sync::Arc;
 
 use quorate_bind::SystemTables;
 use quorate_catalog::expressions::may_contain;
-use quorate_catalog::meanings::added::{may_call, unqualified_calls};
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{BodyForm, Language, RoutineDef, Volatility};
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, Referrer};
-use quorate_proto::MIXED_FORMAT_MIN;
+use quorate_ddl::bind::Build;
+use quorate_ddl::routines::bind::own_path;
 use quorate_syntax::deparse;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::PUBLIC;
 
-use crate::bind::Build;
-use crate::routines::bind::own_path;
+use crate::hidden::{hidden_since, may_call, unqualified_calls};
+
+/// The format of release 0.1.0.
+const FORMAT: u32 = 23;
+
+/// Exchanges the two bodies of a routine that a later release has resolved beside nodes of 0.1.0.
+/// Its row has the written text as its body, and no form.
+pub(crate) fn take_resolved(whole: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
+    for def in whole.routines().filter(|def| def.form.is_none()) {
+        if let Some(body) = def.written.clone() {
+            let written = Some(def.body.clone());
+            let form = Some(BodyForm::Converted);
+            let new = RoutineDef { body, written, form, ..RoutineDef::clone(def) };
+            change.writes.push(codec::put_routine(&new)?);
+        }
+    }
+    Ok(())
+}
 
 fn may_be_standard(def: &RoutineDef) -> bool {
     def.language == Language::Sql
@@ -52,7 +68,7 @@ fn relied_on(catalog: &CatalogSnapshot) -> BTreeSet<ObjectId> {
 }
 
 /// Gives each such body of a database its form.
-pub(super) fn convert(
+pub(crate) fn convert(
     catalog: &Arc<CatalogSnapshot>,
     system: &dyn SystemTables,
     change: &mut CatalogChange,
@@ -61,7 +77,7 @@ pub(super) fn convert(
         return Ok(());
     }
     let relied_on = relied_on(catalog);
-    let hidden = catalog.routines_hidden_since(MIXED_FORMAT_MIN);
+    let hidden = hidden_since(catalog, FORMAT);
     for def in catalog.routines().filter(|def| def.lacks_form()) {
         let mut new = RoutineDef { form: Some(BodyForm::Text), ..RoutineDef::clone(def) };
         let home = || [def.name.schema(), PUBLIC].map(String::from).into();
@@ -132,19 +148,6 @@ fn taken_over(def: &RoutineDef, callee: &str) -> SqlError {
     SqlError::new(SqlState::WARNING, message).with_detail(
         "Release 0.1.0 called the user's routine of that name. To call it, add its schema.",
     )
-}
-
-/// What an earlier upgrade from release 0.1.0 has changed about the routines of a database.
-pub fn earlier_changes(catalog: &CatalogSnapshot) -> Vec<SqlError> {
-    let hidden = catalog.routines_hidden_since(MIXED_FORMAT_MIN);
-    let names = BTreeSet::from_iter(hidden.iter().map(|def| def.name.local()));
-    let mut notices = Vec::new();
-    for def in catalog.routines().filter(|def| !def.lacks_form() && !def.has_standard_body()) {
-        notices.extend((def.form == Some(BodyForm::Converted)).then(|| bound_names(def)));
-        let called = names.iter().filter(|name| may_call(&def.body, name));
-        notices.extend(called.map(|name| taken_over(def, name)));
-    }
-    notices
 }
 
 fn warning(def: &RoutineDef, error: &SqlError) -> SqlError {
