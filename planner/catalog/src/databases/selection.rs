@@ -11,7 +11,6 @@ use super::copies::{Definitions, SequenceBackup};
 use crate::expressions::{may_contain, mentions};
 use crate::ids::ObjectId;
 use crate::listed::{Listed, ListedDef, ListedKind};
-use crate::names::folding::FOLDING_SETTING;
 use crate::references::{Part, Referrer, Target};
 use crate::roles::{AccessDef, Attributes, FIRST, On, SystemSettings};
 use crate::routines::RoutineType;
@@ -190,7 +189,7 @@ impl Definitions {
             }
             On::Database(database) if database == id => {
                 def.on = On::Database(moved_id);
-                def.settings.retain(|setting| setting.name == FOLDING_SETTING);
+                def.settings.clear();
                 if homes.1.is_none() {
                     // The first database does not take the owner and privileges of another one.
                     def.owner = FIRST;

@@ -4,6 +4,7 @@
 //! and every variant, so a new one does not compile until someone has decided what it needs. A
 //! field that is bound to `_` needs nothing: all nodes read it, or ignore it without harm.
 
+mod functions;
 mod objects;
 mod tables;
 mod types;
@@ -27,6 +28,7 @@ fn newest<T>(all: impl IntoIterator<Item = T>, needed: impl Fn(T) -> Needed) -> 
 fn row(row: &RowChange) -> Needed {
     match row {
         RowChange::Version(_) | RowChange::Placement(..) | RowChange::System(_) => None,
+        RowChange::Level(level) => level.map(|_| Feature::CatalogLevel),
         RowChange::Role(_, role) => objects::role(role.as_ref()?),
         RowChange::Rights(_, access) => objects::access(access.as_ref()?),
         RowChange::Object(_, object) => match object.as_ref()? {
