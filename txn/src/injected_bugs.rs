@@ -223,6 +223,8 @@ pub enum Bug {
     UnfinishedCopied,
     /// D8: a change of the catalog is committed without a check of its result.
     CatalogUnchecked,
+    /// D10: the level of the catalog is stored without the lifted rows.
+    LevelWithoutRows,
     /// R7: the grant of a lock does not raise the uncertainty limit.
     GrantsUnheeded,
     /// R8: a transaction does not record the spans that other nodes have read for it.

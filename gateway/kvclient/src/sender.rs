@@ -112,7 +112,7 @@ impl Sender {
     }
 
     async fn send(&self, node: NodeId, call: pb::Call) -> Result<pb::Reply, CallError> {
-        let known = self.connector.node(node).is_some();
+        let known = self.connector.node(node).is_some() && self.connector.are_ranges_open();
         let reply = self.try_send(node, call).await;
         if known && reply.is_err() {
             self.health.call_failed(node);

@@ -279,6 +279,14 @@ mod tests {
     }
 
     #[test]
+    fn a_lost_meta_range_gets_the_format_and_the_origin_of_the_others() {
+        let (node, found) = replica(1, 2, ("\x02", ""), 1);
+        let risen = pb::SurveyedReplica { format: 48, origin_format: 32, ..found };
+        let plan = make(&surveys([(node, risen)]), 100);
+        assert_eq!((plan.format, plan.origin_format), (48, 32));
+    }
+
+    #[test]
     fn a_missed_split_gives_no_key_two_owners() {
         let stale = replica(1, 2, ("\x02", ""), 1);
         let plan = make(&surveys([stale, replica(2, 3, ("m", "t"), 3)]), 100);

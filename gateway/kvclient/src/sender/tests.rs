@@ -22,6 +22,7 @@ struct Pair {
     /// Whether the second node can relay a request to the first.
     reaches_first: AtomicBool,
     calls_to_first: AtomicU64,
+    awaits_jump: AtomicBool,
 }
 
 struct Member(Arc<Pair>, NodeId);
@@ -86,6 +87,10 @@ impl Connector for Both {
         node == NodeId(1) && self.0.first_misses_pings.load(Ordering::Relaxed)
     }
 
+    fn are_ranges_open(&self) -> bool {
+        !self.0.awaits_jump.load(Ordering::Relaxed)
+    }
+
     fn learn(&self, _nodes: &[pb::NodeInfo]) {}
 }
 
@@ -109,6 +114,7 @@ fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
         refusal_of_first: Mutex::default(),
         reaches_first: AtomicBool::default(),
         calls_to_first: AtomicU64::default(),
+        awaits_jump: AtomicBool::default(),
     });
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
     let sender = Sender::new(Arc::new(Both(pair.clone())), Arc::new(clock), Bytes::new());
@@ -116,6 +122,17 @@ fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
         pb::HeartbeatRequest { txn_id: TxnId(1).to_bytes(), ..pb::HeartbeatRequest::default() };
     let key = Bytes::from("k");
     (pair, sender, Outgoing { key, body: range_request::Body::Heartbeat(beat) })
+}
+
+/// Rule N6.
+#[tokio::test]
+async fn no_request_goes_to_a_range_before_the_jump() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
+    pair.awaits_jump.store(true, Ordering::Relaxed);
+    let answers = sender.round(vec![request.clone()], ATTEMPT_TIMEOUT).await;
+    assert!(matches!(answers[..], [Err(_)]));
+    pair.awaits_jump.store(false, Ordering::Relaxed);
+    sender.settle(request, Duration::from_secs(5)).await.expect("the first node leads");
 }
 
 /// A call to a frozen node takes seconds to fail, so only one call probes it.
