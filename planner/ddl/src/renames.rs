@@ -128,7 +128,7 @@ pub(crate) fn follow(
     let has_policies = !relations.is_empty()
         && !affected.only_adds
         && before.linked(Link::Policies).next().is_some();
-    let has_bodies = !affected.only_adds && before.routines().any(|def| def.has_resolved_body());
+    let has_bodies = !affected.only_adds && before.routines().any(|def| def.has_standard_body());
     let has_users = has_readers || has_policies || has_bodies || relations.iter().any(is_query);
     if affected.words.is_empty() && !has_users {
         return Ok(());
@@ -269,7 +269,7 @@ impl Following<'_> {
         let before = self.build.catalog;
         let relations = self.affected.relations.iter().filter_map(|id| before.name_by_id(*id));
         let names = Vec::from_iter(relations.map(QualifiedName::local));
-        for def in self.renamed.routines().filter(|def| def.has_resolved_body()) {
+        for def in self.renamed.routines().filter(|def| def.has_standard_body()) {
             let is_affected = self.affected.may_be_named_in(&def.body)
                 || names.iter().any(|name| may_contain(&def.body, name));
             let old =
@@ -277,7 +277,7 @@ impl Following<'_> {
             if let Some(body) = old.and_then(|old| self.resolver().body(old).ok())
                 && body != def.body
             {
-                let new = RoutineDef { body, written: None, ..RoutineDef::clone(def) };
+                let new = RoutineDef { body, ..RoutineDef::clone(def) };
                 change.writes.push(codec::put_routine(&new)?);
             }
         }

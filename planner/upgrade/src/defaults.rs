@@ -30,12 +30,13 @@ fn add(
     role: &RoleDef,
     database: ObjectId,
     has_schema: impl Fn(ObjectId) -> bool,
-) -> SqlResult<()> {
+    change: &mut CatalogChange,
+) {
     if role.hides_routines {
         let hide = |grants: &mut Vec<Grant>| grants.retain(|grant| grant.to.is_some());
         change_entry(all, (role.id, Scope::Database, Sort::Routine), hide);
     }
-    for DefaultGrant { schema, sort, grant } in decoded(&role.defaults)? {
+    for DefaultGrant { schema, sort, grant } in decoded(&role.defaults, change) {
         let scope = match schema {
             None => Scope::Database,
             Some(id) if id == database => Scope::Public,
@@ -45,7 +46,6 @@ fn add(
         let grant = Grant { by: role.id, ..grant };
         change_entry(all, (role.id, scope, sort), |all| add_grant(all, &grant));
     }
-    Ok(())
 }
 
 /// Gives each database of the whole catalog the default privileges that have applied to it.
@@ -65,7 +65,7 @@ pub(crate) fn move_to_databases(
         };
         let database = whole.database_id(name);
         let mut row = whole.access().row_of(On::Database(database));
-        roles.iter().try_for_each(|role| add(&mut row.defaults, role, database, has_schema))?;
+        roles.iter().for_each(|role| add(&mut row.defaults, role, database, has_schema, change));
         change.writes.push(codec::put_access(&row)?);
     }
     for role in roles {

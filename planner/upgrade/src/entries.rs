@@ -8,7 +8,7 @@ use quorate_catalog::roles::{AccessDef, On};
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -40,19 +40,29 @@ struct ExtensionEntry {
     comment: Option<String>,
 }
 
-/// The items of a field that the catalog keeps without reading it.
-pub(crate) fn decoded<T: DeserializeOwned>(items: &[Value]) -> SqlResult<Vec<T>> {
-    let all: Result<Vec<T>, _> = items.iter().map(T::deserialize).collect();
-    all.map_err(|error| SqlError::corrupt(format!("a definition is damaged: {error}")))
+/// The items of a field that the catalog keeps without reading it. One that is damaged is left out,
+/// with a warning.
+pub(crate) fn decoded<T: DeserializeOwned>(items: &[Value], change: &mut CatalogChange) -> Vec<T> {
+    let mut all = Vec::new();
+    for item in items {
+        match T::deserialize(item) {
+            Ok(item) => all.push(item),
+            Err(error) => {
+                let notice = crate::warning(format!("a damaged definition is left out: {error}"));
+                change.notices.push(notice.with_detail(item.to_string()));
+            }
+        }
+    }
+    all
 }
 
 pub(crate) fn are_in(row: &AccessDef) -> bool {
     !row.listed.is_empty() || !row.extensions.is_empty()
 }
 
-fn entries_in(whole: &CatalogSnapshot, row: &AccessDef) -> SqlResult<Vec<Entry>> {
-    let mut entries = decoded(&row.listed)?;
-    for ExtensionEntry { name, home, owner, comment } in decoded(&row.extensions)? {
+fn entries_in(whole: &CatalogSnapshot, row: &AccessDef, change: &mut CatalogChange) -> Vec<Entry> {
+    let mut entries = decoded(&row.listed, change);
+    for ExtensionEntry { name, home, owner, comment } in decoded(&row.extensions, change) {
         // An earlier release may have dropped the schema of an extension.
         let is_left_over = matches!(home, Home::Schema(id) if whole.schema_by_id(id).is_none());
         if let Some(extension) = Extension::named(&name).filter(|_| !is_left_over) {
@@ -61,7 +71,7 @@ fn entries_in(whole: &CatalogSnapshot, row: &AccessDef) -> SqlResult<Vec<Entry>>
             entries.push(Entry { oid: extension.oid(), name, owner, comment, body });
         }
     }
-    Ok(entries)
+    entries
 }
 
 /// Converts the entries of all databases. One whose name a row has already is left out.
@@ -77,7 +87,7 @@ pub(crate) fn give_rows(whole: &CatalogSnapshot, change: &mut CatalogChange) -> 
         }
         let ids = (MARK + (home.0 << PLACE_BITS)..).map(ObjectId);
         let mut names = Vec::new();
-        for (entry, id) in entries_in(whole, row)?.into_iter().zip(ids) {
+        for (entry, id) in entries_in(whole, row, change).into_iter().zip(ids) {
             let Entry { oid, name, owner, comment, body } = entry;
             let def = ListedDef { id, oid, name: name.with_database(database), comment, body };
             let name = (def.kind(), def.name.clone());

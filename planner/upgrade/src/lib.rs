@@ -87,6 +87,10 @@ pub fn moves_objects(stored: &CatalogSnapshot) -> bool {
         || stored.access().roles().any(|role| defaults::are_in(role))
 }
 
+fn warning(message: String) -> SqlError {
+    SqlError::new(SqlState::WARNING, message)
+}
+
 /// Removes the setting by which 0.13.1 folds all letters of names. The texts are respelled by now.
 fn forget_folding(whole: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
     for row in whole.access().objects() {
@@ -151,9 +155,13 @@ impl Lifting {
         }
         self.step(None, entries::give_rows);
         self.step(None, defaults::move_to_databases);
-        self.step(None, old_bodies::take_resolved);
+        self.in_each_database(old_bodies::restore);
         self.in_each_database(|catalog, change| respell::words(catalog, origin, change));
-        self.in_each_database(|catalog, change| written::convert(catalog, system, change));
+        self.in_each_database(|catalog, change| respell::refused(catalog, system, change));
+        for step in [written::domains, written::tables, written::views] {
+            self.in_each_database(|catalog, change| written::run(step, catalog, system, change));
+        }
+        self.in_each_database(old_bodies::convert);
         self.in_each_database(|catalog, change| subscripts::qualify(catalog, system, change));
         self.in_each_database(|catalog, change| review::review(catalog, MIXED_FORMAT_MIN, change));
         self.in_each_database(|catalog, change| respell::moments(catalog, system, change));
@@ -179,9 +187,9 @@ impl Lifting {
         let mut change = CatalogChange::default();
         let done = step(&catalog, &mut change);
         let place = catalog.home().as_ref().map(|name| format!("database \"{name}\": "));
-        for mut warning in change.notices {
-            warning.message.insert_str(0, place.as_deref().unwrap_or_default());
-            self.warnings.push(warning);
+        for mut notice in change.notices {
+            notice.message.insert_str(0, place.as_deref().unwrap_or_default());
+            self.warnings.push(notice);
         }
         let unversioned = |write: WriteOp| match codec::definition_in(&write)? {
             Some(Definition::Table(table)) if let Some(known) = catalog.table_by_id(table.id) => {
@@ -209,7 +217,7 @@ impl Lifting {
         });
         if let Err(error) = added {
             let message = format!("some definitions cannot be converted: {}", error.message);
-            self.warnings.push(SqlError::new(SqlState::WARNING, message));
+            self.warnings.push(warning(message));
         }
     }
 }

@@ -1,44 +1,100 @@
-//! Resolves the bodies in SQL that release 0.1.0 stored without their form.
+//! The bodies in SQL that release 0.1.0 stored without their form. They all become texts.
 //!
-//! That release stored `RETURN x` as `SELECT x`, so such a body may also have been a text that is
-//! meant to follow its caller's search path. A body is resolved only if it has the layout that the
-//! release gave standard bodies, and if a caller's names could gain rights or break a rule in it.
+//! That release stored `RETURN x` as `SELECT x`, so such a body may or may not be meant to follow
+//! its caller's search path. It gets a path of its own if it has the layout that the release gave
+//! standard bodies, and if a caller's names could gain rights or break a rule in it. Releases up to
+//! 0.15.0 resolved those bodies instead.
 //!
 //! In all bodies of that release, a call of a user's routine gets its schema if a built-in function
 //! has taken the name since.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use quorate_bind::SystemTables;
 use quorate_catalog::expressions::may_contain;
+use quorate_catalog::names::{TEMPORARY, is_temporary};
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{BodyForm, Language, RoutineDef, Volatility};
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, Referrer};
-use quorate_ddl::bind::Build;
 use quorate_ddl::routines::bind::own_path;
 use quorate_syntax::deparse;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_syntax::names::folded;
+use quorate_syntax::tokens::{is_word, tokenize};
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::PUBLIC;
+use sqlparser::tokenizer::Token;
 
 use crate::hidden::{hidden_since, may_call, unqualified_calls};
 
 /// The format of release 0.1.0.
 const FORMAT: u32 = 23;
 
-/// Exchanges the two bodies of a routine that a later release has resolved beside nodes of 0.1.0.
-/// Its row has the written text as its body, and no form.
-pub(crate) fn take_resolved(whole: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
-    for def in whole.routines().filter(|def| def.form.is_none()) {
-        if let Some(body) = def.written.clone() {
-            let written = Some(def.body.clone());
-            let form = Some(BodyForm::Converted);
-            let new = RoutineDef { body, written, form, ..RoutineDef::clone(def) };
-            change.writes.push(codec::put_routine(&new)?);
+/// Gives the resolved bodies of a database their written text back. A row that was stored beside
+/// nodes of 0.1.0 has that as its body, and no form.
+pub(crate) fn restore(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
+    for def in catalog.routines().filter(|def| def.written.is_some()) {
+        let mut new = RoutineDef { form: Some(BodyForm::Text), ..RoutineDef::clone(def) };
+        if let Some(written) = new.written.take().filter(|_| def.form.is_some()) {
+            new.body = written;
         }
+        change.notices.extend(set_path(&mut new, catalog));
+        change.writes.push(codec::put_routine(&new)?);
     }
     Ok(())
+}
+
+/// Whether a routine's owner may rely on an object: it is its own, or a superuser's.
+fn is_trusted(catalog: &CatalogSnapshot, def: &RoutineDef, id: ObjectId) -> bool {
+    let owner = |id| catalog.access().owner(On::Object(id));
+    owner(id) == owner(def.id) || catalog.access().is_superuser(owner(id))
+}
+
+/// The schemas of the trusted relations, types and routines that a body may name without one.
+fn named_schemas<'c>(catalog: &'c CatalogSnapshot, def: &RoutineDef) -> BTreeSet<&'c str> {
+    let tokens = tokenize(&def.body).unwrap_or_default();
+    let mut names = BTreeSet::new();
+    for (at, token) in tokens.iter().enumerate().skip(1) {
+        let before = &tokens[at - 1];
+        let is_named = before.token == Token::DoubleColon
+            || ["from", "join", "into", "update"].iter().any(|of| is_word(Some(before), of))
+            || tokens.get(at + 1).is_some_and(|next| next.token == Token::LParen);
+        if let Token::Word(word) = &token.token
+            && is_named
+            && before.token != Token::Period
+        {
+            names.insert(folded(&word.to_ident(token.span)));
+        }
+    }
+    let all = catalog.tables().map(|def| (def.id, &def.name));
+    let all = all.chain(catalog.views().map(|def| (def.id, &def.name)));
+    let all = all.chain(catalog.types().map(|def| (def.id, &def.name)));
+    let all = all.chain(catalog.routines().map(|def| (def.id, &def.name)));
+    let named =
+        all.filter(|(id, name)| names.contains(name.local()) && is_trusted(catalog, def, *id));
+    named.map(|(_, name)| name.schema()).filter(|schema| !is_temporary(schema)).collect()
+}
+
+/// Gives a routine its own schema and `public` as its path, unless another schema has an object
+/// that the body may mean. With a path, it could use the wrong one of them.
+fn set_path(def: &mut RoutineDef, catalog: &CatalogSnapshot) -> Option<SqlError> {
+    let named = named_schemas(catalog, def);
+    let is_exposed = def.properties.is_security_definer || !named.is_empty();
+    if !is_exposed || own_path(def, catalog).is_some() {
+        return None;
+    }
+    let routine = format!("{} {}", def.kind.word(), def.name.sql());
+    let mut path = vec![def.name.schema(), PUBLIC, TEMPORARY];
+    path.dedup();
+    if let Some(other) = named.iter().find(|schema| !path.contains(*schema)) {
+        let message = format!("{routine} follows the search path, which may lead to {other}");
+        let hint = "Give it SET search_path, unless its callers may choose its objects.";
+        return Some(crate::warning(message).with_hint(hint));
+    }
+    let path = Vec::from_iter(path.into_iter().map(deparse::name)).join(", ");
+    def.properties.settings.push((String::from("search_path"), path));
+    let message = format!("{routine} no longer follows the search path");
+    let hint = "To have it follow its caller's path, use ALTER ROUTINE … RESET search_path.";
+    Some(crate::warning(message).with_hint(hint))
 }
 
 fn may_be_standard(def: &RoutineDef) -> bool {
@@ -68,11 +124,7 @@ fn relied_on(catalog: &CatalogSnapshot) -> BTreeSet<ObjectId> {
 }
 
 /// Gives each such body of a database its form.
-pub(crate) fn convert(
-    catalog: &Arc<CatalogSnapshot>,
-    system: &dyn SystemTables,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
+pub(crate) fn convert(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
     if !catalog.routines().any(|def| def.lacks_form()) {
         return Ok(());
     }
@@ -84,16 +136,7 @@ pub(crate) fn convert(
         let path = own_path(def, catalog).unwrap_or_else(home);
         change.notices.extend(qualify_calls(&mut new, &hidden, &path, catalog));
         if relied_on.contains(&def.id) && may_be_standard(def) {
-            let author = Some(catalog.access().owner(On::Object(def.id)));
-            let build = Build { author, ..Build::stored(catalog, &path, system) };
-            match build.resolver().body(&new) {
-                Ok(body) => {
-                    change.notices.push(bound_names(def));
-                    new.written = Some(std::mem::replace(&mut new.body, body));
-                    new.form = Some(BodyForm::Converted);
-                }
-                Err(error) => change.notices.push(warning(def, &error)),
-            }
+            change.notices.extend(set_path(&mut new, catalog));
         }
         change.writes.push(codec::put_routine(&new)?);
     }
@@ -109,14 +152,12 @@ fn qualify_calls(
     path: &[String],
     catalog: &CatalogSnapshot,
 ) -> Vec<SqlError> {
-    let owner = |id| catalog.access().owner(On::Object(id));
-    let author = owner(def.id);
-    let is_trusted = |id| owner(id) == author || catalog.access().is_superuser(owner(id));
     let mut notices = Vec::new();
     for name in BTreeSet::from_iter(hidden.iter().map(|callee| callee.name.local())) {
         let calls = unqualified_calls(&def.body, name);
-        let callees =
-            hidden.iter().filter(|callee| callee.name.local() == name && is_trusted(callee.id));
+        let callees = hidden
+            .iter()
+            .filter(|callee| callee.name.local() == name && is_trusted(catalog, def, callee.id));
         let schemas = BTreeSet::from_iter(callees.map(|callee| callee.name.schema()));
         let on_path = path.iter().map(String::as_str).find(|schema| schemas.contains(schema));
         let schema = on_path.or(schemas.first().copied().filter(|_| schemas.len() == 1));
@@ -128,33 +169,17 @@ fn qualify_calls(
                 def.kind.word(),
                 def.name.sql()
             );
-            notices.push(SqlError::new(SqlState::WARNING, message));
+            notices.push(crate::warning(message));
         }
         notices.extend(may_call(&def.body, name).then(|| taken_over(def, name)));
     }
     notices
 }
 
-fn bound_names(def: &RoutineDef) -> SqlError {
-    let name = def.name.sql();
-    let message = format!("{} {name} no longer follows the search path", def.kind.word());
-    SqlError::new(SqlState::WARNING, message)
-        .with_detail("To have it follow its caller's path, repeat its CREATE OR REPLACE.")
-}
-
 fn taken_over(def: &RoutineDef, callee: &str) -> SqlError {
     let name = def.name.sql();
     let message = format!("{} {name} may call the built-in {callee}", def.kind.word());
-    SqlError::new(SqlState::WARNING, message).with_detail(
+    crate::warning(message).with_detail(
         "Release 0.1.0 called the user's routine of that name. To call it, add its schema.",
     )
-}
-
-fn warning(def: &RoutineDef, error: &SqlError) -> SqlError {
-    let kind = def.kind.word();
-    let name = def.name.sql();
-    let message = format!("the body of {kind} {name} cannot be resolved: {}", error.message);
-    SqlError::new(SqlState::WARNING, message)
-        .with_detail("Each call still looks its names up along the caller's search path.")
-        .with_hint("Create it again with CREATE OR REPLACE, or give it SET search_path.")
 }

@@ -89,7 +89,6 @@ pub(crate) fn in_routines(catalog: &CatalogSnapshot, sql: &str) -> Option<String
     while let Some(caller) = called.pop() {
         let written = match caller.form {
             Some(BodyForm::Return | BodyForm::Atomic) => None,
-            Some(BodyForm::Converted) => caller.written.as_deref(),
             Some(BodyForm::Text) | None => Some(caller.body.as_str()),
         };
         if let Some(found) = written.and_then(in_text) {

@@ -5,7 +5,7 @@
 use quorate_catalog::store::change::changed;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, Link, TableDef};
 use quorate_proto::MIXED_FORMAT_MIN;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 
 use crate::meanings;
 
@@ -26,14 +26,12 @@ pub(crate) fn review(
         let name = table.name.sql();
         let mut new = TableDef::clone(table);
         for index in new.indexes.iter_mut().filter(|index| index.has_entries()) {
-            let ids = index.columns.iter().map(|part| part.column).chain(index.predicate);
-            let mut parts = ids.filter_map(|id| table.computed.iter().find(|part| part.id == id));
+            let mut parts = table.computed.iter().filter(|part| index.uses_part(part.id));
             if let Some(word) = parts.find_map(changed_in) {
                 index.stale = true;
                 index.is_filled = false;
-                change
-                    .notices
-                    .push(warning(format!("index {} is rebuilt", index.name.sql()), &word));
+                let consequence = format!("index {} is rebuilt", index.name.sql());
+                change.notices.push(warning(consequence, &word));
             }
         }
         for column in table.columns.iter().filter(|_| table.partitioning.is_none()) {
@@ -56,6 +54,5 @@ pub(crate) fn review(
 }
 
 fn warning(consequence: String, word: &str) -> SqlError {
-    let message = format!("{consequence}: {word} has other results than in an earlier release");
-    SqlError::new(SqlState::WARNING, message)
+    crate::warning(format!("{consequence}: {word} has other results than in an earlier release"))
 }

@@ -1,4 +1,4 @@
-//! Resolves the definitions that earlier releases stored as they were written.
+//! Resolves the definitions that formats before 17 stored as they were written.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -6,12 +6,11 @@ use std::sync::Arc;
 use quorate_bind::SystemTables;
 use quorate_bind::resolve::ResolvedQuery;
 use quorate_bind::settings::assign;
-use quorate_bind::tree::{Expr as Bound, Kind};
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{parse, with_settings_parts};
 use quorate_catalog::names::{Path, public_alone};
-use quorate_catalog::store::change::after;
-use quorate_catalog::store::{self, codec};
+use quorate_catalog::store::change::changed;
+use quorate_catalog::store::codec;
 use quorate_catalog::views::{Reads, ViewDef};
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnDef, ObjectId, Referrer, TableDef, TypeDef, TypeKind,
@@ -21,222 +20,108 @@ use quorate_ddl::views_in_order;
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
-use quorate_types::array::element_of;
-use quorate_types::collation::Collated;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::SqlResult;
 use quorate_types::names::{PUBLIC, QualifiedName};
-use quorate_types::{FormatSettings, PgType, Simple, style};
+use quorate_types::{FormatSettings, style};
 use sqlparser::ast::{self, Expr, SelectItem, SetExpr, TableFactor};
 
-use crate::{old_bodies, regrouped};
+use crate::{regrouped, warning};
 
-/// Converts the definitions of one database.
-pub(crate) fn convert(
-    before: &CatalogSnapshot,
+/// Converts one kind of definition in a database.
+type Step = fn(&Arc<CatalogSnapshot>, &dyn SystemTables, &mut CatalogChange) -> SqlResult<()>;
+
+/// Takes a step with the settings of a session that has changed none, which the texts have meant.
+pub(crate) fn run(
+    step: Step,
+    catalog: &CatalogSnapshot,
     system: &dyn SystemTables,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    if is_resolved(before) {
-        return Ok(());
-    }
-    // The texts meant what they meant to a session that had changed no setting.
     let mut settings = FormatSettings::default();
-    for (name, value) in before.access().settings(before.database(), None) {
+    for (name, value) in catalog.access().settings(catalog.database(), None) {
         // Most settings decide nothing about an expression.
         let _ = assign(&mut settings, &format!("{name}={value}"));
     }
-    let mut conversion =
-        Conversion { catalog: Arc::new(before.clone()), system, warnings: Vec::new(), failures: 0 };
-    style::with(settings, || {
-        conversion.domains(change)?;
-        conversion.catalog = Arc::new(after(before, change)?);
-        conversion.tables(change)?;
-        conversion.catalog = Arc::new(after(before, change)?);
-        conversion.views(change)?;
-        conversion.catalog = Arc::new(after(before, change)?);
-        conversion.collated_calls(change)?;
-        let catalog = Arc::new(after(before, change)?);
-        old_bodies::convert(&catalog, system, change)
-    })?;
-    change.notices.append(&mut conversion.warnings);
-    Ok(())
+    style::with(settings, || step(&Arc::new(catalog.clone()), system, change))
 }
 
-/// Whether all definitions have their stored form.
-fn is_resolved(catalog: &CatalogSnapshot) -> bool {
-    let is_done = |table: &Arc<TableDef>| {
-        table.resolved && table.materialized.iter().all(|query| query.uses.is_some())
-    };
-    catalog.tables().all(is_done)
-        && catalog.views().all(|view| view.uses.is_some())
-        && catalog.types().all(|def| def.is_resolved())
-        && !catalog.routines().any(|def| def.lacks_form())
-}
-
+/// The conversion of one definition.
 struct Conversion<'a> {
-    /// The catalog with the definitions that have been converted so far.
-    catalog: Arc<CatalogSnapshot>,
+    catalog: &'a Arc<CatalogSnapshot>,
     system: &'a dyn SystemTables,
-    warnings: Vec<SqlError>,
-    /// The number of texts that have stayed as they were.
-    failures: usize,
+    name: &'a QualifiedName,
+    change: &'a mut CatalogChange,
 }
 
 impl Conversion<'_> {
-    /// Runs `resolve` with each search path that the author of an object may have had, until it
-    /// succeeds. A failure is reported by the object's name.
-    fn attempt<T>(
-        &mut self,
-        (object, sql): (&QualifiedName, &str),
-        resolve: impl Fn(&Build<'_>) -> SqlResult<T>,
-    ) -> Option<T> {
-        let home = [PUBLIC, object.schema()].map(String::from);
+    /// Runs `resolve` with each search path that the author may have had, until it succeeds. A
+    /// failure is reported.
+    fn attempt<T>(&mut self, sql: &str, resolve: impl Fn(&Build<'_>) -> SqlResult<T>) -> Option<T> {
+        let home = [PUBLIC, self.name.schema()].map(String::from);
         let others = self.catalog.schemas().map(|schema| schema.name.local.clone());
         let paths: [Path; 2] = [public_alone(), home.into_iter().chain(others).collect()];
 
         let [first, second] =
-            paths.each_ref().map(|path| Build::stored(&self.catalog, path, self.system));
+            paths.each_ref().map(|path| Build::stored(self.catalog, path, self.system));
         let error = match resolve(&first).or_else(|_| resolve(&second)) {
             Ok(resolved) => return Some(resolved),
             Err(error) => error,
         };
-        self.failures += 1;
-        let name = object.sql();
-        let message = format!("a definition of {name} cannot be converted: {}", error.message);
-        self.warnings.push(
-            SqlError::new(SqlState::WARNING, message)
+        let name = self.name.sql();
+        self.change.notices.push(
+            warning(format!("a definition of {name} cannot be converted: {}", error.message))
                 .with_detail(format!("It stays as it was stored: {sql}"))
                 .with_hint("Drop it, and create it again."),
         );
         None
     }
 
-    fn expression(
-        &mut self,
-        (object, sql): (&QualifiedName, &str),
-        table: Option<&TableDef>,
-        role: &Role,
-    ) -> Option<String> {
-        let resolved = self.attempt((object, sql), |build| {
+    fn expression(&mut self, sql: &str, table: Option<&TableDef>, role: &Role) -> Option<String> {
+        let resolved = self.attempt(sql, |build| {
             let resolved = build.resolver().expression(sql, table, role);
             resolved.or_else(|error| build.repaired(sql, table, role).ok_or(error))
         })?;
-        if matches!(role, Role::PartitionKey | Role::Generated(_))
-            && let Some(word) = regrouped::in_text(sql)
-        {
-            let name = object.sql();
-            let message =
-                format!("the rows of {name} may have been written with another meaning of {word}");
-            self.warnings.push(
-                SqlError::new(SqlState::WARNING, message)
-                    .with_detail(format!("Every writer now computes {resolved}."))
-                    .with_hint("UPDATE computes them again."),
-            );
-        }
         // Indexes are rebuilt, but rows stay where and as they are.
-        if matches!(role, Role::PartitionKey | Role::Generated(_))
-            && parse(&resolved).is_ok_and(|expr| with_settings_parts(&expr).is_some())
-        {
-            let name = object.sql();
-            let message = format!("the rows of {name} may have been written with other settings");
-            self.warnings.push(
-                SqlError::new(SqlState::WARNING, message)
-                    .with_detail(format!("Every writer now computes {resolved}."))
-                    .with_hint("The page on upgrading in the manual says how to correct the rows."),
-            );
+        if matches!(role, Role::PartitionKey | Role::Generated(_)) {
+            let has_settings =
+                parse(&resolved).is_ok_and(|expr| with_settings_parts(&expr).is_some());
+            let meaning = regrouped::in_text(sql).map(|word| format!("another meaning of {word}"));
+            let name = self.name.sql();
+            for cause in meaning.into_iter().chain(has_settings.then(|| "other settings".into())) {
+                self.change.notices.push(
+                    warning(format!("the rows of {name} may have been written with {cause}"))
+                        .with_detail(format!("Every writer now computes {resolved}."))
+                        .with_hint("The page on upgrading in the manual says how to correct them."),
+                );
+            }
         }
         Some(resolved)
     }
 
-    fn domains(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
-        for def in Arc::clone(&self.catalog).types().filter(|def| !def.is_resolved()) {
-            let mut new = TypeDef::clone(def);
-            let failures = self.failures;
-            new.rewrite(&mut |sql, role| Ok(self.expression((&def.name, sql), None, role)))?;
-            if let TypeKind::Domain(domain) = &mut new.kind {
-                domain.resolved = self.failures == failures;
-            }
-            if new != **def {
-                change.writes.push(codec::put_type(&new)?);
-            }
-        }
-        Ok(())
-    }
-
-    fn tables(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
-        for table in Arc::clone(&self.catalog).tables().filter(|table| !table.resolved) {
-            let mut new = TableDef::clone(table);
-            let failures = self.failures;
-            new.rewrite(&mut |sql, role| {
-                Ok(self.expression((&table.name, sql), Some(table), role))
-            })?;
-            new.resolved = self.failures == failures;
-            if new == **table {
-                continue;
-            }
-            let path = public_alone();
-            let build = Build::stored(&self.catalog, &path, self.system);
-            for (old, index) in table.indexes.iter().zip(&mut new.indexes) {
-                let parts = old.columns.iter().map(|part| part.column).chain(old.predicate);
-                let mut parts =
-                    parts.filter_map(|id| table.computed.iter().find(|part| part.id == id));
-                index.stale |= parts.any(|part| {
-                    let bound = build.plain().over_row(table, &[(&part.name, None)], "an index");
-                    bound.is_ok_and(|bound| may_have_differed(&bound.bound.1[0]))
-                        || regrouped::in_text(&part.name).is_some()
-                });
-            }
-            store::change::changed(new, change)?;
-        }
-        Ok(())
-    }
-
-    /// Marks the indexes for a rebuild that pass a collated text to a routine of release 0.1.0,
-    /// which compared it by its bytes.
-    fn collated_calls(&self, change: &mut CatalogChange) -> SqlResult<()> {
-        let path = public_alone();
-        let build = Build::stored(&self.catalog, &path, self.system);
-        for table in self.catalog.tables().filter(|table| table.damage.is_none()) {
-            let is_affected = |part: &&ColumnDef| {
-                let is_old = |id: &ObjectId| {
-                    self.catalog.routine_by_id(*id).is_some_and(|def| def.lacks_form())
-                };
-                let sql = part.generated.as_deref().unwrap_or_default();
-                let is_collated = |expr: &Bound| {
-                    Collated::in_type(element_of(expr.ty).unwrap_or(expr.ty)).is_some()
-                };
-                self.catalog.named_in(sql).into_iter().any(|id| is_old(&id))
-                    && (build.plain().over_row(table, &[(sql, None)], "an index"))
-                        .is_ok_and(|bound| bound.bound.1[0].contains(&is_collated))
-            };
-            let affected =
-                Vec::from_iter(table.computed.iter().filter(is_affected).map(|column| column.id));
-            if affected.is_empty() {
-                continue;
-            }
-            let mut new = TableDef::clone(table);
-            for index in &mut new.indexes {
-                let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
-                index.stale |= parts.any(|id| affected.contains(&id));
-            }
-            store::change::changed(new, change)?;
-        }
-        Ok(())
+    /// Resolves the expressions of a definition, and returns whether none has stayed as it was.
+    fn expressions(
+        &mut self,
+        def: &mut impl Referrer,
+        table: Option<&TableDef>,
+    ) -> SqlResult<bool> {
+        let mut is_complete = true;
+        def.rewrite(&mut |sql, role| {
+            let resolved = self.expression(sql, table, role);
+            is_complete &= resolved.is_some();
+            Ok(resolved)
+        })?;
+        Ok(is_complete)
     }
 
     /// The stored form of a query whose columns must keep their types.
     fn query(&mut self, id: ObjectId, sql: &str, reads: &Reads) -> Option<ResolvedQuery> {
-        let name = self.catalog.name_by_id(id)?.to_owned();
         let columns = self.catalog.columns_by_id(id);
         let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
-        self.attempt((&name, sql), |build| {
+        self.attempt(sql, |build| {
             let resolved = |sql: &str| build.resolver().query(sql, reads, &names);
             let keeps_types = |query: &ResolvedQuery| {
-                query
-                    .columns
-                    .iter()
-                    .map(|(_, ty)| ty.oid())
-                    .eq(columns.iter().map(|column| column.ty.oid()))
+                let types = query.columns.iter().map(|(_, ty)| ty.oid());
+                types.eq(columns.iter().map(|column| column.ty.oid()))
             };
             match resolved(sql) {
                 Ok(query) if keeps_types(&query) => Ok(query),
@@ -248,45 +133,74 @@ impl Conversion<'_> {
             }
         })
     }
-
-    fn views(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
-        for view in views_in_order(&self.catalog).iter().filter(|view| view.uses.is_none()) {
-            let Some(query) = self.query(view.id, &view.sql, &view.reads) else { continue };
-            let mut new = ViewDef::clone(view);
-            (new.sql, new.reads, new.uses) = (query.sql, query.reads, Some(query.uses));
-            change.writes.push(codec::put_view(&new)?);
-            Arc::make_mut(&mut self.catalog).replace_view(new);
-        }
-        for table in Arc::clone(&self.catalog).tables().filter(|table| table.damage.is_none()) {
-            let mut new = TableDef::clone(table);
-            let Some(stored) = new.materialized.as_mut().filter(|query| query.uses.is_none())
-            else {
-                continue;
-            };
-            if let Some(query) = self.query(table.id, &stored.sql, &stored.reads) {
-                (stored.sql, stored.reads, stored.uses) =
-                    (query.sql, query.reads, Some(query.uses));
-                store::change::changed(new, change)?;
-            }
-        }
-        Ok(())
-    }
 }
 
-/// Whether an earlier release may have given an expression another value. Those releases used each
-/// session's settings, and their results for inexact numbers, `citext` and others were corrected.
-#[recursive::recursive]
-fn may_have_differed(expr: &Bound) -> bool {
-    use PgType::{Bool, Enum, Json, Jsonb, Text, Uuid, Varchar};
-    let ty = element_of(expr.ty).unwrap_or(expr.ty);
-    let is_plain = ty.is_integer()
-        || matches!(ty, Bool | Text | Varchar(_) | Uuid | Json | Jsonb | Enum(_))
-        || matches!(ty, PgType::Simple(Simple::TsVector | Simple::RegConfig));
-    match (&expr.kind, expr.args.as_slice()) {
-        (Kind::Settings(_), _) => true,
-        (Kind::IsNull, [value]) if value.as_column().is_some() => false,
-        _ => !is_plain || expr.args.iter().any(may_have_differed),
+pub(crate) fn domains(
+    catalog: &Arc<CatalogSnapshot>,
+    system: &dyn SystemTables,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for def in catalog.types().filter(|def| !def.is_resolved()) {
+        let mut new = TypeDef::clone(def);
+        let mut conversion = Conversion { catalog, system, name: &def.name, change };
+        let resolved = conversion.expressions(&mut new, None)?;
+        if let TypeKind::Domain(domain) = &mut new.kind {
+            domain.resolved = resolved;
+        }
+        if new != **def {
+            change.writes.push(codec::put_type(&new)?);
+        }
     }
+    Ok(())
+}
+
+/// Each writer computed the entries of an index with its own settings, so they are all rebuilt.
+pub(crate) fn tables(
+    catalog: &Arc<CatalogSnapshot>,
+    system: &dyn SystemTables,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for table in catalog.tables().filter(|table| !table.resolved) {
+        let mut new = TableDef::clone(table);
+        let mut conversion = Conversion { catalog, system, name: &table.name, change };
+        new.resolved = conversion.expressions(&mut new, Some(table))?;
+        // A table that has been lifted before has its marks, and records format 45.
+        for part in table.computed.iter().filter(|part| part.computed_in < 45) {
+            for index in new.indexes.iter_mut().filter(|index| index.has_entries()) {
+                index.stale |= index.uses_part(part.id);
+            }
+        }
+        if new != **table {
+            changed(new, change)?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn views(
+    before: &Arc<CatalogSnapshot>,
+    system: &dyn SystemTables,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut catalog = Arc::clone(before);
+    for view in views_in_order(before).iter().filter(|view| view.uses.is_none()) {
+        let mut conversion = Conversion { catalog: &catalog, system, name: &view.name, change };
+        let Some(query) = conversion.query(view.id, &view.sql, &view.reads) else { continue };
+        let mut new = ViewDef::clone(view);
+        (new.sql, new.reads, new.uses) = (query.sql, query.reads, Some(query.uses));
+        change.writes.push(codec::put_view(&new)?);
+        Arc::make_mut(&mut catalog).replace_view(new);
+    }
+    for table in catalog.tables().filter(|table| table.damage.is_none()) {
+        let mut conversion = Conversion { catalog: &catalog, system, name: &table.name, change };
+        if let Some(mut stored) = table.materialized.clone().filter(|query| query.uses.is_none())
+            && let Some(query) = conversion.query(table.id, &stored.sql, &stored.reads)
+        {
+            (stored.sql, stored.reads, stored.uses) = (query.sql, query.reads, Some(query.uses));
+            changed(TableDef { materialized: Some(stored), ..TableDef::clone(table) }, change)?;
+        }
+    }
+    Ok(())
 }
 
 /// A query with the meaning that releases up to format 12 gave to two of its forms.

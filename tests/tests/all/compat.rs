@@ -1,15 +1,17 @@
 //! Data of earlier releases opens without loss: `tests/compat` has a data folder of each format
 //! (`docs/storage-format.md`), with queries and their results.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use quorate_planner::upgrade::LEVEL;
 use quorate_tests::bank::{connect, sqlstate};
 use quorate_tests::cluster::{self, Demo};
 use quorate_tests::permit;
 use quorate_tests::postgres::program;
-use quorate_tests::process::wait_until_async;
+use quorate_tests::process::{wait_until, wait_until_async};
 use quorate_tests::root;
 use tokio_postgres::Client;
 
@@ -20,6 +22,9 @@ use crate::groups::{refusal, text};
 const MAIN_FORMATS: [u32; 6] = [1, 12, 15, 23, 32, 45];
 
 const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The log of a demo, with the steps of the migration.
+const LOG: &str = "warn,quorate_shard::node::formats=info,quorate_services::schema::upgrade=info";
 
 /// Each table of a database, with the columns that an `INSERT` can name.
 const TABLES: &str = "SELECT c.oid::regclass::text, string_agg(quote_ident(attname), ', ')
@@ -52,6 +57,53 @@ async fn an_index_build_that_an_earlier_release_left_is_finished() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_crash_at_each_step_of_the_migration_is_followed_by_a_clean_start() {
+    // The first start logs everything, so it is killed before the jump.
+    let steps = [
+        ("debug", "DEBUG"),
+        (LOG, "the cluster's format was raised"),
+        (LOG, "stores the lifted catalog"),
+        (LOG, "the catalog is upgraded"),
+        (LOG, "rebuilds a stale index"),
+    ];
+    let crash = async |(log, words): (&'static str, &'static str)| {
+        let _permit = permit::light().await;
+        let runtime = tokio::runtime::Handle::current();
+        let start = move || runtime.block_on(starts_after_a_crash(log, words));
+        assert!(tokio::task::spawn_blocking(start).await.is_ok(), "killed at \"{words}\"");
+    };
+    futures::future::join_all(steps.map(crash)).await;
+}
+
+/// Kills the first start of a folder as soon as its log has some words.
+async fn starts_after_a_crash(log: &str, words: &str) {
+    let format = root().join("tests/compat/format-23-meanings");
+    let folder = unpacked(&format.join("data.tar.gz"));
+    let said = folder.path().join("log");
+    let mut command = Command::new(cluster::binary());
+    command
+        .args(["demo", "--no-shell", "--log", log, "--data-dir"])
+        .arg(folder.path().join("data"));
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&said).expect("a log"));
+    let mut child = command.spawn().expect("it starts");
+    let has_words = || std::fs::read_to_string(&said).is_ok_and(|said| said.contains(words));
+    let is_reached = std::panic::catch_unwind(|| wait_until(words, PATIENCE, has_words)).is_ok();
+    child.kill().and_then(|()| child.wait()).expect("it is killed");
+    assert!(is_reached, "{words}");
+
+    let mut demo = started(folder.path());
+    let invalid = "SELECT FROM pg_index WHERE NOT indisvalid";
+    wait_until_async("the indexes are rebuilt", PATIENCE, async || {
+        let Ok(client) = connect(demo.url()).await else { return false };
+        client.query(invalid, &[]).await.is_ok_and(|rows| rows.is_empty())
+    })
+    .await;
+    answers(&format, &demo);
+    checked_rows(&demo, &format, "").await;
+    assert!(demo.terminate().success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_of_earlier_formats_are_restored_and_answer_as_before() {
     let [oldest, .., newest] = &with_backups()[..] else { panic!("backups are missing") };
     restores_and_answers(oldest).await;
@@ -78,7 +130,7 @@ async fn a_dump_keeps_the_meaning_of_relative_times_of_earlier_releases() {
     };
     let format = root().join("tests/compat/format-45-relative");
     let folder = unpacked(&format.join("data.tar.gz"));
-    let source = started(folder.path());
+    let source = upgraded(&format, folder.path());
     let mut target = Demo::plain(&["--nodes", "1"]).expect("the demo starts");
     restore(&psql, target.url(), &dump(&pg_dump, source.url()));
     answers(&format, &target);
@@ -135,7 +187,15 @@ pub fn unpacked(archive: &Path) -> tempfile::TempDir {
 fn started(folder: &Path) -> Demo {
     let data = folder.join("data");
     let data = data.to_str().expect("temporary folders have plain names");
-    Demo::plain(&["--data-dir", data]).expect("it opens")
+    Demo::plain(&["--data-dir", data, "--log", LOG]).expect("it opens")
+}
+
+/// The first start of a format's folder, once its stale indexes take new keys again.
+pub fn upgraded(format: &Path, folder: &Path) -> Demo {
+    let demo = started(folder);
+    let has_ended = || number(format) >= LEVEL || demo.log().contains("the upgrade has ended");
+    wait_until("the upgrade has ended", PATIENCE, has_ended);
+    demo
 }
 
 async fn all_open(formats: impl Iterator<Item = PathBuf>) {
@@ -156,7 +216,7 @@ async fn opens(format: &Path) {
     let folder = unpacked(&format.join("data.tar.gz"));
     // What the folder's maker has damaged on purpose.
     let findings = std::fs::read_to_string(format.join("findings.txt")).unwrap_or_default();
-    let mut demo = started(folder.path());
+    let mut demo = upgraded(format, folder.path());
     answers(format, &demo);
     // It removes what refuses the writes by design, such as a prepared transaction.
     if let Ok(unblock) = std::fs::read_to_string(format.join("unblock.sql")) {

@@ -15,9 +15,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A cluster on a copy of a folder of `tests/compat`, once its indexes are rebuilt.
 async fn upgraded(name: &str) -> (Demo, tempfile::TempDir) {
-    let folder = unpacked(&root().join(format!("tests/compat/{name}/data.tar.gz")));
-    let data = folder.path().join("data");
-    let demo = Demo::plain(&["--data-dir", data.to_str().expect("a plain name")]).expect(name);
+    let format = root().join("tests/compat").join(name);
+    let folder = unpacked(&format.join("data.tar.gz"));
+    let demo = crate::compat::upgraded(&format, folder.path());
     let client = bank::connect(demo.url()).await.expect("it answers");
     wait_until_async("the indexes are rebuilt", PATIENCE, async || {
         let invalid = client.query("SELECT FROM pg_index WHERE NOT indisvalid", &[]).await;
@@ -35,11 +35,8 @@ fn assert_logged(demo: &Demo, rebuilt: &[&str], others: &[&str]) {
         let is_rebuilt = log.contains(&format!("{index} is rebuilt"));
         assert_eq!(is_rebuilt, rebuilt.contains(&index), "{index}: {log}");
     }
-    let common = [
-        "add_invoice no longer follows the search path",
-        "of stamped keeps its earlier values",
-        "the rows of shift stay in their partitions",
-    ];
+    let common =
+        ["of stamped keeps its earlier values", "the rows of shift stay in their partitions"];
     common.iter().chain(others).for_each(|words| assert!(log.contains(words), "{words}: {log}"));
 }
 
@@ -58,7 +55,11 @@ async fn indexes_with_accents_documents_and_zeros_of_format_46_are_rebuilt() {
 async fn routines_keep_their_callees_and_only_changed_indexes_are_rebuilt() {
     let _permit = permit::light().await;
     let (demo, _folder) = upgraded("format-23-meanings").await;
-    let calls = ["digest_of now calls public.hashtext", "executed may call the built-in hashtext"];
+    let calls = [
+        "add_invoice follows the search path, which may lead to tenant",
+        "digest_of now calls public.hashtext",
+        "executed may call the built-in hashtext",
+    ];
     assert_logged(&demo, &["by_moment", "by_wrapper", "by_text"], &calls);
 }
 
@@ -67,7 +68,7 @@ async fn data_that_an_earlier_release_has_upgraded_is_repaired_too() {
     let _permit = permit::light().await;
     let (demo, _folder) = upgraded("format-32-meanings").await;
     let rebuilt = ["by_moment", "by_wrapper", "by_digest", "by_text"];
-    assert_logged(&demo, &rebuilt, &["digest_of may call the built-in hashtext"]);
+    assert_logged(&demo, &rebuilt, &[]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -75,7 +75,10 @@ impl SchemaChanger {
                 self.repair(table.id).await?;
             }
             warnings = Box::pin(self.store_level()).await?;
-            log(&warnings);
+            // A rebuild may wait for a prepared transaction, which the level must not.
+            if lacks_level(&self.catalog.current()) {
+                return Ok(warnings);
+            }
         }
         let had_level = whole.level().is_some();
         let whole = self.catalog.current();
@@ -111,6 +114,8 @@ impl SchemaChanger {
         if writes.is_empty() || writes.iter().any(is_altered) {
             return Ok(Vec::new());
         }
+        // A crash right after the commit must not lose the report.
+        log(&warnings);
         tracing::info!(origin, rows = writes.len(), "stores the lifted catalog");
         let version = stored.version() + 1;
         writes.push(put_version(version));
@@ -144,7 +149,10 @@ impl SchemaChanger {
                 match self.change_as(op, Some(home), FIRST).await {
                     // The rows themselves are at fault: a duplicate, or an expression that fails.
                     Err(error)
-                        if OF_ROWS.iter().any(|class| error.sqlstate.code().starts_with(class)) =>
+                        if !table.resolved
+                            || OF_ROWS
+                                .iter()
+                                .any(|class| error.sqlstate.code().starts_with(class)) =>
                     {
                         failed.insert((table.id, index.id));
                         let name = index.name.sql();

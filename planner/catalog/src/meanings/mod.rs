@@ -13,7 +13,7 @@ use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
 /// A feature whose nodes all compute as this release does. A new entry raises it.
-pub const NEWEST: Feature = Feature::CorrectedValues;
+pub const NEWEST: Feature = Feature::CatalogLevel;
 
 /// The format that a new expression records.
 pub const CURRENT: u32 = NEWEST.format();
@@ -42,8 +42,10 @@ pub const SEARCHES: &[&str] = &[
 ];
 
 /// The changes since format 45. The changelog explains each word.
-pub const CHANGES: &[Change] =
-    &[Change { format: Feature::CorrectedValues.format(), words: &["unaccent", "ts_lexize"] }];
+pub const CHANGES: &[Change] = &[
+    Change { format: Feature::CorrectedValues.format(), words: &["unaccent", "ts_lexize"] },
+    Change { format: Feature::CatalogLevel.format(), words: &["to_date", "to_timestamp"] },
+];
 
 /// Whether a text in small letters has a name or an operator that is not part of a longer one.
 pub fn has_word(text: &str, word: &str) -> bool {

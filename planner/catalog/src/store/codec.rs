@@ -22,6 +22,7 @@ use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::kv::{Span, WriteOp};
 use crate::listed::ListedDef;
+use crate::references::Referrer;
 use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings};
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
@@ -450,10 +451,13 @@ pub fn decode_table(value: &[u8]) -> SqlResult<TableDef> {
 
 /// Decodes a table's definition and checks the invariants of [`TableDef`].
 fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
-    let table = decode_table(value)?;
+    let mut table = decode_table(value)?;
     if table.before.as_ref().is_some_and(|before| before.id != table.id) {
         return Err(SqlError::corrupt("it was copied while it was altered, and lacks its rows"));
     }
+    // A table without expressions has nothing to resolve, whatever its row says.
+    let has_domain = table.columns.iter().any(|column| column.domain.is_some());
+    table.resolved |= !has_domain && table.partitioning.is_none() && table.texts().is_empty();
     table.check().map_err(|why| {
         SqlError::corrupt(format!("the catalog is damaged: table {}: {why}", table.name))
     })?;

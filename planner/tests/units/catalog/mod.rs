@@ -3,6 +3,7 @@
 mod bounds;
 mod ddl;
 mod hba;
+mod lifting;
 mod options;
 mod placements;
 mod regrouped;
