@@ -2,7 +2,9 @@
 
 use quorate_kvclient::internal::write_all;
 use quorate_planner::catalog::routines::RoutineDef;
-use quorate_planner::catalog::store::codec::{put_routine, put_table, put_version, put_view};
+use quorate_planner::catalog::store::codec::{
+    level_key, put_routine, put_table, put_version, put_view,
+};
 use quorate_planner::catalog::views::ViewDef;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::SqlState;
@@ -17,11 +19,11 @@ use crate::Gateway;
 const WORDS: &str = "CREATE TABLE w (t text COLLATE \"de-x-icu\" PRIMARY KEY, plain text); \
     INSERT INTO w SELECT t, t FROM unnest(ARRAY['Zebra', 'äpfel', 'Birne']) t";
 
-async fn overwrite(gateway: &Gateway, write: impl FnOnce(&CatalogSnapshot) -> WriteOp) {
+/// Writes a row as a release without a level would.
+pub(super) async fn overwrite(gateway: &Gateway, write: impl FnOnce(&CatalogSnapshot) -> WriteOp) {
     let catalog = gateway.catalog().refresh().await.unwrap();
-    write_all(gateway.kv(), vec![write(&catalog), put_version(catalog.version() + 1)])
-        .await
-        .unwrap();
+    let marks = [put_version(catalog.version() + 1), WriteOp::delete(level_key())];
+    write_all(gateway.kv(), marks.into_iter().chain([write(&catalog)]).collect()).await.unwrap();
     gateway.catalog().refresh().await.unwrap();
 }
 
@@ -74,7 +76,7 @@ async fn a_copy_keeps_the_vector_type_of_a_column() {
     assert_eq!(type_in(Some("d".into())), type_in(None));
 }
 
-fn table_named(catalog: &CatalogSnapshot, name: &str) -> TableDef {
+pub(super) fn table_named(catalog: &CatalogSnapshot, name: &str) -> TableDef {
     TableDef::clone(catalog.table(&QualifiedName::public(name)).unwrap())
 }
 

@@ -7,6 +7,7 @@ mod features;
 mod garbage;
 mod implicit;
 mod ingestion;
+mod lifting;
 mod listed;
 mod new_functions;
 mod privileges;
