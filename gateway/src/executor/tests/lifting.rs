@@ -97,3 +97,15 @@ async fn a_level_without_its_rows_is_found() {
     Bug::LevelWithoutRows.inject();
     assert!(!level_has_its_rows().await);
 }
+
+#[tokio::test]
+async fn before_the_jump_the_origin_is_an_error_that_names_the_nodes() {
+    let (clock, node, _client) = cluster();
+    node.format.store(32, Ordering::Relaxed);
+    let cluster = gateway(&node, &clock).cluster.clone();
+    let error = cluster.origin_format().await.unwrap_err();
+    assert!(error.sqlstate.code() == "57P03" && error.message.contains("Node 1 "), "{error:?}");
+    node.origin_format.store(32, Ordering::Relaxed);
+    node.format.store(LEVEL, Ordering::Relaxed);
+    assert_eq!(cluster.origin_format().await.unwrap(), Some(32));
+}
