@@ -46,8 +46,8 @@ fn distinct_argument(calls: &[(Col, AggregateCall)]) -> Option<&Expr> {
     (is_ordinary(arg.ty) && calls.iter().all(takes_it)).then_some(arg)
 }
 
-/// Whether the nodes of every release aggregate the values of a type.
-fn is_known_to_all(ty: PgType) -> bool {
+/// Whether a scan program aggregates the values of a type.
+fn can_travel(ty: PgType) -> bool {
     is_ordinary(ty)
         && !matches!(ty, PgType::Time | PgType::Bytea | PgType::Name | PgType::Rounded(..))
 }
@@ -210,7 +210,7 @@ impl Lowerer<'_, '_> {
         columns.retain(|(_, col)| input.live.contains(col));
         let place = |expr: &Expr| {
             let is_it = |col: Col| expr.as_column() == Some(col) && self.type_of(col) == expr.ty;
-            columns.iter().position(|(_, col)| is_it(*col) && is_known_to_all(expr.ty))
+            columns.iter().position(|(_, col)| is_it(*col) && can_travel(expr.ty))
         };
         let travelling = |(_, call): &(Col, AggregateCall)| travelling(call, place);
         let groups = keys
