@@ -25,7 +25,7 @@ pub struct FileInfo {
     /// The SHA-256 of the file, in hexadecimal.
     pub sha256: String,
     /// The covered keys in hexadecimal, start inclusive and end exclusive; the last file has no
-    /// end. Backups of older releases omit this field.
+    /// end. A manifest may omit this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub span: Option<(String, String)>,
     /// Each value begins with [`PRESENT`] or is [`GONE`]. Keys that the file omits are unchanged

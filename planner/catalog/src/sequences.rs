@@ -34,7 +34,7 @@ pub struct SequenceDef {
     pub cache: i64,
     /// The column that owns the sequence.
     pub owner: Option<(ObjectId, ColumnId)>,
-    /// Counts the changes that end the gateways' blocks. Releases before format 44 ignore it.
+    /// Counts the changes that end the gateways' blocks.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub generation: u64,
 }

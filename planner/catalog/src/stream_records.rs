@@ -50,7 +50,7 @@ pub struct RowRecord {
 /// A record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StreamRecord {
-    /// Before format 39: a row that the transaction has inserted and deleted again.
+    /// A row that the transaction has inserted and deleted again. It is only read, never written.
     PassingRow {
         /// The row's key.
         key: Bytes,

@@ -121,7 +121,7 @@ impl PgArray {
             dimensions.push((number(length), number(lower)));
             rest = after;
         }
-        // Earlier releases stored a `char(n)[]` unchanged as a `bpchar[]`, without the second copy.
+        // A stored `bpchar[]` that was converted from `char(n)[]` may lack the second copy.
         if is_kept_twice(element) && !(element == PgType::Char(None) && rest.is_empty()) {
             for item in items.iter_mut().filter(|item| !matches!(item, Datum::Null)) {
                 let (length, after) = rest.split_first_chunk::<4>().ok_or_else(corrupt)?;

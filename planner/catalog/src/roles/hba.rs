@@ -84,7 +84,7 @@ impl Rules {
         }
     }
 
-    /// Reads the stored rules. Earlier releases stored `hostnossl` lines without checking them; an
+    /// Reads the stored rules. A stored `hostnossl` line may never have been checked; an
     /// invalid one rejects the clients without TLS that reach it.
     pub fn stored(text: &str) -> Self {
         let rejecting = |line: &str| {

@@ -7,7 +7,7 @@
 //!
 //! Columns of the primary key whose key bytes lose information (the digits a `numeric` shows, the
 //! sign of a float's zero) are in the value too. So are those of `bpchar`, for their blanks at the
-//! end; not every release writes or reads these, so the key stands in for them.
+//! end; a stored row may lack these, and then the key stands in for them.
 
 mod decoder;
 pub mod describe;

@@ -58,7 +58,7 @@ pub struct ForeignKeyDef {
     /// The constraint's name.
     pub name: String,
     /// The order of creation among the keys that reference the parent, in which their actions run.
-    /// It is 0 for a key of an earlier release.
+    /// It is 0 if it was not recorded.
     #[serde(default)]
     pub position: u32,
     /// The columns that refer.
@@ -177,7 +177,7 @@ pub struct TableDef {
     /// `INHERITS`: the tables whose queries also return this table's rows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<ObjectId>,
-    /// Whether its expressions have their stored form. Formats before 17 kept them as written.
+    /// Whether its expressions have their stored form. If not, the migration could not lift them.
     #[serde(default)]
     pub resolved: bool,
     /// Set if the table is in a shard group.

@@ -1,6 +1,5 @@
 //! What statements declare about the storage of tables, columns and indexes without an effect on
-//! their rows. It is kept for the system tables, dumps and the stream of changes. An older release
-//! ignores it.
+//! their rows. It is kept for the system tables, dumps and the stream of changes.
 
 use serde::{Deserialize, Serialize};
 
@@ -87,8 +86,8 @@ pub struct RecordedIndex {
     pub is_clustered: bool,
     /// `REPLICA IDENTITY USING INDEX`
     pub is_replica_identity: bool,
-    /// The comment on the index's constraint; empty for none. Earlier releases have one comment
-    /// for both, and leave this out.
+    /// The comment on the index's constraint; empty for none. If it is missing, the constraint
+    /// shares the index's comment.
     pub constraint_comment: Option<String>,
     /// The keys that are written a second time, in their order. The index stores each once.
     #[serde(skip_serializing_if = "Vec::is_empty")]
