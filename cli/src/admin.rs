@@ -300,8 +300,6 @@ fn clock_of(seen: &Seen, node: u64) -> String {
     let offset = offsets.into_iter().flatten().find(|offset| offset.node_id == node);
     match offset.filter(|offset| offset.age_ms < CLOCK_AGE_MS_MAX) {
         None => String::from("?"),
-        Some(offset) if !offset.measured && offset.refused => String::from("off"),
-        Some(offset) if !offset.measured => String::from("?"),
         Some(offset) => {
             let error = offset.error_us.div_ceil(1000);
             format!("{} ms ± {error}", millis(offset.offset_us))
@@ -408,8 +406,8 @@ fn ranges_table(ranges: &[&pb::RangeStatus]) -> String {
 
 fn offset_json(offset: &pb::ClockOffset) -> serde_json::Value {
     serde_json::json!({
-        "node": offset.node_id, "offset_us": offset.measured.then_some(offset.offset_us),
-        "error_us": offset.measured.then_some(offset.error_us), "refused": offset.refused,
+        "node": offset.node_id, "offset_us": offset.offset_us,
+        "error_us": offset.error_us, "refused": offset.refused,
         "age_ms": offset.age_ms,
     })
 }

@@ -359,7 +359,7 @@ mod tests {
         }
         assert_eq!(last.all().len(), INCARNATIONS_MAX);
         assert_eq!(peer.observe(NODE, &reported(&last)), Ok(()));
-        // A refusal for a skewed clock may come without incarnations.
+        // A report without incarnations contradicts nothing.
         assert_eq!(peer.observe(NODE, &pb::FolderLives::default()), Ok(()));
         assert!(peer.observe_frame(NODE, None));
     }

@@ -394,10 +394,8 @@ pub fn of_read(kv: &KvClient, failure: &Failure) -> SqlError {
 pub(crate) fn disk_full(full: &pb::DiskFull) -> SqlError {
     SqlError::new(SqlState::DISK_FULL, "the disk is full")
         .with_detail(format!(
-            "{} bytes are free and {} are kept in reserve{}.",
-            full.free,
-            full.reserve,
-            if full.node_id == 0 { String::new() } else { format!(" on node {}", full.node_id) }
+            "{} bytes are free and {} are kept in reserve on node {}.",
+            full.free, full.reserve, full.node_id
         ))
         .with_hint(
             "Add space, or drop or truncate tables; reads go on. A change also \

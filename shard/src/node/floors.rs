@@ -242,7 +242,7 @@ mod tests {
             disk_full: None,
             disk_room: None,
             at,
-            offset: None,
+            offset: crate::node::offsets::Offset { us: 0, error_us: 0 },
             refused: false,
             leads: true,
             oldest_read,

@@ -17,26 +17,29 @@ use futures::future::join_all;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
-use quorate_proto::{JUMP_FORMAT, NodeId, OLDEST_FORMAT, must_rise, pb};
+use quorate_proto::{JUMP_FORMAT, NodeId, must_rise, pb};
 use tokio::time::Instant;
 
 use super::config::{PING_TIMEOUT, RANGES_AT_ONCE, STEP_TIMEOUT};
 use super::identity::Identity;
 use super::{Node, runtime};
-use crate::range::{META_RANGE, Replica, errors, format_of};
+use crate::range::{META_RANGE, Replica, errors};
 
 impl Node {
     /// The cluster's format, as far as this node knows.
     pub fn format(&self) -> u32 {
-        let known = self.format.load(Ordering::SeqCst);
-        let meta = self.ranges.replica(META_RANGE).map(|replica| format_of(&replica.state()));
-        known.max(meta.unwrap_or(OLDEST_FORMAT))
+        let stored = self.ranges.replica(META_RANGE).map_or(0, |meta| meta.format());
+        stored.max(self.format.load(Ordering::SeqCst))
     }
 
     /// Records the format of the meta range, and the format that it has jumped from.
     pub(super) fn observe_format(&self, format: u32, origin_format: u32) {
         self.origin_format.fetch_max(origin_format, Ordering::SeqCst);
         self.format.fetch_max(format, Ordering::SeqCst);
+        // The folder is marked before the jump, when a read would not find the origin yet.
+        if !must_rise(format.min(self.raft.folder_format())) {
+            self.connector.open_ranges();
+        }
     }
 
     /// One step of raising the formats of what is led here. `format_of_all` is the format that all
@@ -169,6 +172,6 @@ impl Node {
                 }
             });
         let written = written.await.unwrap_or_else(|| Err("writing panicked".into()));
-        written.map(|()| self.folder_has_format(format)).map_err(errors::unavailable)
+        written.map(|()| self.raft.note_folder_format(format)).map_err(errors::unavailable)
     }
 }

@@ -49,7 +49,7 @@ impl Offset {
 pub(crate) struct Seen {
     /// When the node responded, on our monotonic clock.
     pub at: Duration,
-    pub offset: Option<Offset>,
+    pub offset: Offset,
     /// One of the two nodes refuses the other's readings. Readings are hybrid, so this also happens
     /// while a corrected physical clock has not yet passed the readings issued when it was ahead.
     pub refused: bool,
@@ -72,7 +72,7 @@ impl Seen {
 
     /// Whether its clock and ours are further apart than this.
     pub fn apart(&self, limit: Duration) -> bool {
-        self.refused || self.offset.is_some_and(|offset| offset.beyond(limit))
+        self.refused || self.offset.beyond(limit)
     }
 
     /// Whether the node can be given replicas and leadership.
@@ -129,7 +129,7 @@ struct Middle {
 
 impl Middle {
     fn of(fresh: &[&Seen]) -> Self {
-        let mut all: Vec<Offset> = fresh.iter().filter_map(|seen| seen.offset).collect();
+        let mut all: Vec<Offset> = fresh.iter().map(|seen| seen.offset).collect();
         all.push(Offset { us: 0, error_us: 0 });
         all.sort_unstable_by_key(|offset| offset.us);
         Self { below: all[(all.len() - 1) / 2], above: all[all.len() / 2] }
@@ -166,7 +166,7 @@ impl Middle {
             let its = self.to(*clock);
             its.us.saturating_abs().saturating_sub(its.error_us) <= ours
         };
-        let others = fresh.iter().filter_map(|seen| seen.offset);
+        let others = fresh.iter().map(|seen| seen.offset);
         let far = others.filter(|clock| ours > 0 && clock.beyond(limit) && nearer(clock));
         far.map(|clock| clock.us).max_by_key(|us| us.saturating_abs())
     }
@@ -181,10 +181,8 @@ pub(crate) fn heirs(seen: &HashMap<NodeId, Seen>, now: Duration, limit: Duration
         let from_middle = Offset { us: offset.us.saturating_sub(middle), ..offset };
         !from_middle.beyond(limit * CLOCK_LEADS_AGAIN_PERCENT / 100)
     };
-    let fits = |seen: &Seen| {
-        let offset = seen.offset.filter(|offset| offset.within(limit) && agrees(*offset));
-        seen.usable(now, limit) && offset.is_some()
-    };
+    let fits =
+        |seen: &Seen| seen.usable(now, limit) && seen.offset.within(limit) && agrees(seen.offset);
     let mut heirs: Vec<_> = seen.iter().filter(|(_, s)| fits(s)).map(|(node, _)| *node).collect();
     heirs.sort_unstable();
     heirs
@@ -202,7 +200,7 @@ mod tests {
     }
 
     fn off_by(ms: i64) -> Seen {
-        let offset = Some(Offset { us: ms * 1000, error_us: 1000 });
+        let offset = Offset { us: ms * 1000, error_us: 1000 };
         Seen {
             at: NOW,
             offset,
@@ -216,7 +214,7 @@ mod tests {
     }
 
     fn refused() -> Seen {
-        Seen { offset: None, refused: true, ..off_by(0) }
+        Seen { refused: true, ..off_by(0) }
     }
 
     fn of(seen: &[Seen]) -> HashMap<NodeId, Seen> {

@@ -364,10 +364,6 @@ fn agreed(config: &NodeConfig, cluster: Duration) -> Result<Duration, OpenError>
     }
 }
 
-fn offset_of(joined: &pb::JoinResponse) -> Duration {
-    Duration::from_micros(joined.max_clock_offset_us)
-}
-
 /// Gives an empty folder an identity.
 async fn begin(
     config: &NodeConfig,
@@ -380,7 +376,7 @@ async fn begin(
             let joined = join(config, seeds, clock).await?;
             identity::store_addresses(&*opened.log, joined.nodes.clone())?;
             succession::store(&*opened.log, succession::predecessors(&joined, &config.rpc_addr))?;
-            let max_offset = offset_of(&joined);
+            let max_offset = Duration::from_micros(joined.max_clock_offset_us);
             agreed(config, max_offset)?;
             let node = NodeId(joined.node_id);
             Identity::new(joined.format, &joined.cluster_id, node, false, max_offset)
@@ -458,7 +454,7 @@ async fn join(
             match ask_to_join(config, &*node, &info, clock).await {
                 Ok(joined) if joined.node_id != 0 => return Ok(joined),
                 Ok(refused) => {
-                    agreed(config, offset_of(&refused))?;
+                    agreed(config, Duration::from_micros(refused.max_clock_offset_us))?;
                     whys.push(format!("{name}: it gave no number"));
                 }
                 Err(why) => whys.push(format!("{name}: {why}")),

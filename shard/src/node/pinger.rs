@@ -143,19 +143,14 @@ impl Node {
             Some(_) => return None,
             None => clock.observe(Timestamp(reply.clock)).is_err(),
         };
-        let answer = match reply.node.and_then(|node| node.body) {
-            Some(Answer::Ping(answer)) => answer,
-            _ => pb::PingResponse::default(),
-        };
+        let Answer::Ping(answer) = reply.node?.body? else { return None };
         if self.check_peer(node, &answer.lives.clone().unwrap_or_default()).is_some() {
             return None;
         }
         if !refused {
             self.handle_rejoin_reply(node, &reported, answer.refusal.as_ref());
         }
-        // A node that reports no physical clock does not count for the median.
-        let remote = Some(Timestamp(answer.physical)).filter(|remote| !remote.is_zero());
-        let offset = remote.map(|remote| Offset::measured(remote, local, at.saturating_sub(sent)));
+        let offset = Offset::measured(Timestamp(answer.physical), local, at.saturating_sub(sent));
         let oldest_read = Some(Timestamp(answer.oldest_read)).filter(|oldest| !oldest.is_zero());
         let leads = !answer.does_not_lead;
         let pb::PingResponse { newest_format, disk_full, disk_room, .. } = answer;
@@ -171,11 +166,11 @@ impl Node {
             self.publish_disks();
         }
         let (was, is) = (before.is_some_and(|seen| seen.apart(limit)), seen.apart(limit));
-        let offset_us = seen.offset.map(|offset| offset.us);
+        let offset_us = seen.offset.us;
         if is && !was {
-            tracing::warn!(own = %self.id(), %node, ?offset_us, "the clocks of two nodes disagree");
+            tracing::warn!(own = %self.id(), %node, offset_us, "the clocks of two nodes disagree");
         } else if was && !is {
-            tracing::info!(own = %self.id(), %node, ?offset_us, "the clocks of two nodes agree");
+            tracing::info!(own = %self.id(), %node, offset_us, "the clocks of two nodes agree");
         }
     }
 
@@ -296,9 +291,9 @@ impl Node {
         let seen = self.seen.lock();
         let offset = |(node, seen): (&NodeId, &Seen)| pb::ClockOffset {
             node_id: node.0,
-            measured: seen.offset.is_some(),
-            offset_us: seen.offset.map_or(0, |offset| offset.us),
-            error_us: seen.offset.map_or(0, |offset| offset.error_us.unsigned_abs()),
+            measured: true,
+            offset_us: seen.offset.us,
+            error_us: seen.offset.error_us.unsigned_abs(),
             refused: seen.refused,
             age_ms: u64::try_from(now.saturating_sub(seen.at).as_millis()).unwrap_or(u64::MAX),
         };

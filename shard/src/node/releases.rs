@@ -34,7 +34,7 @@ pub(super) fn check_hold(config: &NodeConfig, format: u32) -> Result<(), OpenErr
 }
 
 impl Node {
-    /// Notes the format that this node's folder has.
+    /// Notes the format that this node's folder has at the start.
     pub(super) fn folder_has_format(&self, format: u32) {
         self.raft.note_folder_format(format);
         if !must_rise(format) {

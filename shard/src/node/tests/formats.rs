@@ -214,7 +214,10 @@ async fn an_old_cluster_jumps_in_one_step_and_every_range_keeps_the_origin() {
     cluster.wait_for_format(JUMP_FORMAT).await;
     assert_eq!(version(&cluster), before + 1, "one command has raised it");
     assert!(cluster.has_origin(OLD));
-    assert!(cluster.live().all(|node| node.connector().are_ranges_open()));
+    until("all gateways may send requests", || async {
+        cluster.live().all(|node| node.connector().are_ranges_open()).then_some(())
+    })
+    .await;
 
     let deadline = tokio::time::Instant::now() + LIMIT;
     let asked = node_request::Body::Report(pb::ReportRequest::default());
