@@ -213,19 +213,16 @@ impl Scrape {
             }
         }
         type Value = fn(&pb::ClockOffset) -> f64;
-        let clocks: [(&str, &str, bool, Value); 4] = [
-            ("clock_offset_us", "Its clock minus this one's.", true, |seen| seen.offset_us as f64),
-            ("clock_offset_error_us", "How exact that is.", true, |seen| seen.error_us as f64),
-            ("clock_offset_age_ms", "How old that is.", false, |seen| seen.age_ms as f64),
-            ("clock_refused", "1 if one of its readings was refused.", false, |seen| {
-                f64::from(u8::from(seen.refused))
-            }),
+        let clocks: [(&str, &str, Value); 4] = [
+            ("offset_seconds", "Its clock minus this one's.", |seen| seen.offset_us as f64 / 1e6),
+            ("offset_error_seconds", "How exact that is.", |seen| seen.error_us as f64 / 1e6),
+            ("offset_age_seconds", "How old that is.", |seen| seen.age_ms as f64 / 1e3),
+            ("refused", "1 if one of its readings was refused.", |seen| f64::from(seen.refused)),
         ];
-        for (name, help, if_measured, value) in clocks {
-            let seen = status.clock_offsets.iter().filter(|seen| seen.measured || !if_measured);
-            let (name, divisor) = in_seconds(name);
-            let samples = seen.map(|seen| (seen.node_id.to_string(), value(seen) / divisor));
-            self.gauges(&format!("shard_{name}"), help, "node", samples);
+        for (name, help, value) in clocks {
+            let seen = status.clock_offsets.iter();
+            let samples = seen.map(|seen| (seen.node_id.to_string(), value(seen)));
+            self.gauges(&format!("shard_clock_{name}"), help, "node", samples);
         }
     }
 
@@ -285,9 +282,8 @@ mod tests {
         Gateway::new(Arc::new(OneNode(node)), clock, Bytes::new(), SAFE_POINT_LAG)
     }
 
-    fn with_offset(measured: bool) -> Scrape {
-        let offset =
-            pb::ClockOffset { node_id: 3, measured, offset_us: -812_000, ..Default::default() };
+    fn with_offset() -> Scrape {
+        let offset = pb::ClockOffset { node_id: 3, offset_us: -812_000, ..Default::default() };
         let scrape = Scrape::of(&gateway());
         scrape.add_prepared(&[], Timestamp::ZERO);
         scrape.add_node(&pb::StatusResponse { clock_offsets: vec![offset], ..Default::default() });
@@ -303,7 +299,7 @@ mod tests {
             let labels = family.get_metric()[0].get_label().iter().map(|label| label.get_name());
             [family.get_name(), &kind].into_iter().chain(labels).collect::<Vec<_>>().join(" ")
         };
-        let found: Vec<String> = with_offset(true).0.gather().iter().map(line).collect();
+        let found: Vec<String> = with_offset().0.gather().iter().map(line).collect();
         let is_own = |line: &&str| {
             let needs_node = ["_shard_", "_certificate_", "_slot_"].map(|part| line.contains(part));
             line.ends_with(" node") || !needs_node.contains(&true)
@@ -335,10 +331,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_offset_has_its_node_as_a_label() {
-        let text = with_offset(true).into_text();
+        let text = with_offset().into_text();
         assert!(text.contains("quorate_shard_clock_offset_seconds{node=\"3\"} -0.812\n"), "{text}");
         assert!(text.contains("\nquorate_commits_total 0\n") && !text.contains("_us{"));
-        let silent = with_offset(false).into_text();
-        assert!(!silent.contains("offset_seconds{"), "{silent}");
     }
 }
