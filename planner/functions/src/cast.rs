@@ -54,9 +54,6 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (PgType::Simple(Simple::HalfVec(_)), PgType::Array(Element::Float4)) => Assignment,
         (PgType::Simple(Simple::Vector(_)), PgType::Array(Element::Float4)) => Implicit,
         (PgType::Simple(Simple::Citext), Text | Varchar(_)) => Implicit,
-        // A stored routine may take a cursor's name as a text.
-        (PgType::Simple(Simple::RefCursor), Text)
-        | (Text | Varchar(_), PgType::Simple(Simple::RefCursor)) => Implicit,
         (Text | Varchar(_) | Char(_) | Bool, PgType::Simple(Simple::Citext)) => Assignment,
         (PgType::Simple(a), PgType::Simple(b)) => match (a, b) {
             (Simple::HalfVec(_), Simple::Vector(_)) => Assignment,

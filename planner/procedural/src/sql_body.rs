@@ -10,7 +10,7 @@ use crate::program::{Instruction, Op, Program};
 
 pub(crate) fn compile(def: &RoutineDef) -> SqlResult<Program> {
     let (mut program, scope) = Program::of_arguments(def, false);
-    (program.precedence, program.is_resolved) = (Precedence::Column, def.has_resolved_body());
+    (program.precedence, program.is_resolved) = (Precedence::Column, def.has_standard_body());
     let mut texts: Vec<&str> =
         split(tokenize(&def.body)?).iter().map(|tokens| text_of(&def.body, tokens)).collect();
     let has_result = def.result != RoutineType::BuiltIn(PgType::Void);

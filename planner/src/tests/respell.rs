@@ -1,10 +1,10 @@
-//! The lift respells stored texts, and the binder reads the rest of them leniently.
+//! The lift respells stored texts so that they keep their meaning.
 
 use std::sync::Arc;
 
 use futures::executor::block_on;
 use quorate_catalog::roles::DatabaseSetting;
-use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::routines::{BodyForm, RoutineDef};
 use quorate_catalog::store::codec;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogSnapshot, Referrer, TableDef, TypeDef};
@@ -104,15 +104,37 @@ fn a_literal_that_is_read_at_each_use_becomes_a_cast_from_text() {
 }
 
 #[test]
-fn a_stored_text_may_have_what_a_new_one_may_not() {
-    let db = db(&["CREATE VIEW v AS SELECT 'x'::text AS a, true AS b"]);
-    let sql = "SELECT (interval '1 day 1 day')::text AS a, 'now'::regproc = 'now'::text AS b";
-    assert!(block_on(db.run(&format!("CREATE VIEW w AS {sql}"))).is_err());
+fn a_refused_literal_is_respelled_and_a_former_text_is_cast() {
+    let db = db(&["CREATE VIEW v AS SELECT 'x'::text AS a, 'x'::text AS b, true AS c"]);
+    let sql = "SELECT (interval '1 day 1 day')::text || ', 1 day 1 day' AS a, \
+        upper('now'::regproc) AS b, date '1999-01-08' = '1999-08-Jan' AND 'now'::regproc <> 0 AS c";
+    assert!(block_on(db.run(sql)).is_err());
     let view = Arc::clone(db.catalog().unwrap().views().next().unwrap());
     let view = ViewDef { sql: sql.to_owned(), ..ViewDef::clone(&view) };
     db.store.load(vec![codec::put_view(&view).unwrap()]);
-    let answer = block_on(db.run("SELECT a, b FROM v")).unwrap();
-    assert_eq!(answer.rows, [[Some(String::from("2 days")), Some(String::from("t"))]]);
+    let sql = lifted(&db, 45).view_by_id(view.id).unwrap().sql.clone();
+    let wanted = ["2 days, 1 day 1 day", "NOW", "t"].map(|text| Some(text.to_owned()));
+    assert_eq!(block_on(db.run(&sql)).unwrap().rows, [wanted]);
+}
+
+#[test]
+fn a_converted_body_gets_its_text_back_and_a_path_unless_it_may_follow_another() {
+    let db = db(&[ROUTINE, "CREATE TABLE invoice (id int)"]);
+    let written = "SELECT max(id) FROM invoice";
+    let def = RoutineDef {
+        body: String::from("SELECT max(invoice.id) FROM public.invoice"),
+        form: Some(BodyForm::Atomic),
+        written: Some(written.to_owned()),
+        ..RoutineDef::clone(db.catalog().unwrap().routines().next().unwrap())
+    };
+    db.store.load(vec![codec::put_routine(&def).unwrap()]);
+    let new = Arc::clone(lifted(&db, 45).routine_by_id(def.id).unwrap());
+    assert_eq!((new.body.as_str(), new.form), (written, Some(BodyForm::Text)));
+    assert_eq!(new.properties.settings, [("search_path".into(), "public, pg_temp".into())]);
+
+    block_on(db.run("CREATE SCHEMA tenant")).unwrap();
+    block_on(db.run("CREATE TABLE tenant.invoice (id int)")).unwrap();
+    assert!(lifted(&db, 45).routine_by_id(def.id).unwrap().properties.settings.is_empty());
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn split_zone_name(text: &str) -> Option<(&str, &str)> {
 }
 
 /// The time before the name of a zone whose offset depends on the date, if the text has no date.
-pub(crate) fn without_region(text: &str) -> Option<&str> {
+pub fn without_region(text: &str) -> Option<&str> {
     let (time, name) = split_zone_name(text).filter(|(time, _)| !has_date(time))?;
     let zone =
         Zone::abbreviated(&name.to_ascii_lowercase()).is_none().then(|| Zone::named(name))??;

@@ -571,7 +571,7 @@ fn numeric_date(word: &str, is_bc: bool) -> Option<(i64, i64, i64)> {
 
 /// Another spelling of a date that ends in the name of its month, as `1999-08-Jan` does.
 /// PostgreSQL does not read such a date.
-pub(crate) fn with_month_first(word: &str) -> Option<String> {
+pub fn with_month_first(word: &str) -> Option<String> {
     let (numbers, month) = word.rsplit_once(['-', '/', '.'])?;
     month_named(month).map(|_| format!("{month}-{}", numbers.replace(['/', '.'], "-")))
 }

@@ -16,7 +16,7 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
 }
 
 /// The sum of the parts of a text, and whether the text gives a unit twice.
-pub(crate) fn read_interval(text: &str) -> SqlResult<(Interval, bool)> {
+pub fn read_interval(text: &str) -> SqlResult<(Interval, bool)> {
     let wrong = || invalid("interval", text);
     let range = || {
         SqlError::new(

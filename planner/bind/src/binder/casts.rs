@@ -11,7 +11,6 @@ use quorate_types::array::element_of;
 use quorate_types::datetime::has_relative_word;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::loose_input::respelled;
 use quorate_types::simple::object_ids;
 use quorate_types::text::from_text;
 use quorate_types::{Moment, PgType, RowType, Simple, style};
@@ -169,8 +168,6 @@ impl Binder<'_> {
     }
 
     fn typed_literal(&mut self, text: &str, ty: PgType) -> SqlResult<Expr> {
-        let respelled = (!self.is_strict()).then(|| respelled(text, ty)).flatten();
-        let text = respelled.as_deref().unwrap_or(text);
         let catalog = self.context.catalog;
         let oid = |oid: u32| Datum::Int(oid.into());
         let value = match ty {

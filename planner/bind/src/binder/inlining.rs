@@ -133,7 +133,7 @@ impl Binder<'_> {
             def,
             types: &call.types,
             collation: call.collation,
-            is_resolved: def.has_resolved_body(),
+            is_resolved: def.has_standard_body(),
         };
         let mut binder =
             Binder::new(self.context, Purpose::default(), Vec::new()).with_variables(&inputs);

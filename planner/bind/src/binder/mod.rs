@@ -18,7 +18,6 @@ mod calls;
 mod casts;
 mod catalog_operators;
 mod collations;
-mod converted;
 mod derivation;
 mod domains;
 mod expr;

@@ -2,7 +2,6 @@
 
 use quorate_functions::cast::{is_text, keeps_value};
 use quorate_functions::names::operator_function;
-use quorate_functions::resolve::was_text;
 use quorate_functions::resolve::{comparable, postgres, undefined_operator};
 use quorate_functions::sort_keys::JSONB_KEY;
 use quorate_functions::text::trigrams;
@@ -260,8 +259,7 @@ impl<'a> Binder<'a> {
         {
             return self.call("pg_match", vec![value, pattern]);
         }
-        let passes = was_text(value.ty) && !self.is_strict();
-        if !is_text(value.ty) && !passes || !is_text(pattern.ty) {
+        if !is_text(value.ty) || !is_text(pattern.ty) {
             return Err(no_operator(written, &[value, pattern]));
         }
         let mut both = [value, pattern];
@@ -305,14 +303,6 @@ impl<'a> Binder<'a> {
         let [left, right] = both;
         let (left, right) = match comparable(&left.as_arg(), &right.as_arg(), symbol) {
             Ok(_) => (left, right),
-            Err(_)
-                if !self.is_strict()
-                    && (was_text(left.ty) && right.ty.is_string()
-                        || left.ty.is_string() && was_text(right.ty)) =>
-            {
-                let left = self.convert(left, PgType::Text, false)?;
-                (left, self.convert(right, PgType::Text, false)?)
-            }
             Err(_) => {
                 let right = self.retyped(right, left.ty)?;
                 (self.retyped(left, right.ty)?, right)

@@ -82,7 +82,6 @@ impl Binder<'_> {
             }
             return Ok(None);
         };
-        self.check_converted(&found.def)?;
         self.note_routine(name, found.def.id);
         self.require_name(found.def.id.oid());
         // The user of a view, not its owner, must be allowed to execute its functions.

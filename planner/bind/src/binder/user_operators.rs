@@ -235,7 +235,6 @@ impl<'a> Binder<'a> {
             let message = format!("function {} does not exist", written.shown(def.name.local()));
             return error(SqlState::UNDEFINED_FUNCTION, message);
         };
-        self.check_converted(def)?;
         let need = Need::of(id, Rights::EXECUTE, None);
         self.accesses.push(Access { need, is_needed: true, through: None });
         let (call, args) = self.with_inputs(&found, &written, None)?;

@@ -128,10 +128,8 @@ pub enum BodyForm {
     /// `RETURN`. The body is stored as a resolved `SELECT`.
     Return,
     /// `BEGIN ATOMIC`. The statements are stored resolved.
+    #[serde(alias = "Converted")]
     Atomic,
-    /// A resolved body whose written form is unknown. It may have been a text, so it keeps no
-    /// object from being dropped.
-    Converted,
 }
 
 /// What the author of a function promises about its results.
@@ -209,7 +207,7 @@ pub struct RoutineDef {
     /// `None` for an aggregate, and for a body that has not been lifted yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub form: Option<BodyForm>,
-    /// For a converted body: its earlier text, which is shown until a rename changes the body.
+    /// A second spelling of the body. Only a catalog that is not lifted has one.
     #[serde(default, alias = "resolved", skip_serializing_if = "Option::is_none")]
     pub written: Option<String>,
     /// The other clauses.
@@ -264,19 +262,14 @@ impl RoutineDef {
         matches!(self.form, Some(BodyForm::Return | BodyForm::Atomic))
     }
 
-    /// Whether the body means the same with every search path.
-    pub fn has_resolved_body(&self) -> bool {
-        self.form.is_some_and(|form| form != BodyForm::Text)
-    }
-
     /// Whether the upgrade has yet to decide the form of the body.
     pub fn lacks_form(&self) -> bool {
         self.form.is_none() && self.aggregate.is_none()
     }
 
-    /// The body for the parser. A resolved one has its quotes already.
+    /// The body for the parser. A standard one has its quotes already.
     pub fn spelled_body(&self) -> Cow<'_, str> {
-        if self.has_resolved_body() { Cow::Borrowed(&self.body) } else { with_quotes(&self.body) }
+        if self.has_standard_body() { Cow::Borrowed(&self.body) } else { with_quotes(&self.body) }
     }
 
     /// Whether the routine is a trigger function.

@@ -90,11 +90,7 @@ impl Shown<'_> {
 
     /// `pg_proc.prosrc`
     pub fn source(&self, def: &RoutineDef) -> String {
-        match &def.written {
-            Some(written) => written.clone(),
-            None if def.has_resolved_body() => self.statements(def).join(";\n"),
-            None => def.body.clone(),
-        }
+        if def.has_standard_body() { self.statements(def).join(";\n") } else { def.body.clone() }
     }
 
     /// `pg_get_function_sqlbody`

@@ -582,11 +582,6 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
     })
 }
 
-/// Whether a stored text may take a value of this type for a text, where nothing else fits.
-pub fn was_text(ty: PgType) -> bool {
-    matches!(ty, PgType::Simple(Simple::Reg(_) | Simple::AclItem | Simple::RefCursor))
-}
-
 /// Whether two types are one, whatever their modifiers.
 pub fn same_type(a: PgType, b: PgType) -> bool {
     a.without_modifier() == b.without_modifier()

@@ -246,7 +246,7 @@ fn has_usual_groups(text: &str) -> bool {
 }
 
 /// The digits of a `macaddr` that is grouped in another way.
-pub(crate) fn ungrouped_mac(text: &str) -> Option<String> {
+pub fn ungrouped_mac(text: &str) -> Option<String> {
     mac(text).filter(|_| !has_usual_groups(text)).map(|_| text.replace([':', '-', '.'], ""))
 }
 

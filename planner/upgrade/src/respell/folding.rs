@@ -6,7 +6,7 @@ use quorate_syntax::capitals::is_kept;
 use quorate_syntax::print::literal;
 use quorate_syntax::tokens::word;
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlState};
+use quorate_types::error::SqlError;
 use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -56,5 +56,5 @@ pub(super) fn warning(catalog: &CatalogSnapshot) -> Option<SqlError> {
     let name = names.find(|name| name.chars().any(|c| !c.is_ascii() && c.is_lowercase()))?;
     let message = format!("only A to Z are now folded in names such as \"{name}\"");
     let hint = "Write other letters in lower case, in programs and in the strings of routines.";
-    Some(SqlError::new(SqlState::WARNING, message).with_hint(hint))
+    Some(crate::warning(message).with_hint(hint))
 }

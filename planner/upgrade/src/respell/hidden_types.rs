@@ -11,7 +11,7 @@ use quorate_ddl::routines::bind::own_path;
 use quorate_syntax::deparse;
 use quorate_syntax::names::folded;
 use quorate_syntax::tokens::is_word;
-use quorate_types::error::{SqlError, SqlState};
+use quorate_types::error::SqlError;
 use quorate_types::names::PUBLIC;
 use quorate_types::simple::Simple;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -102,7 +102,7 @@ impl<'a> HidingTypes<'a> {
     pub fn warnings(&self) -> impl Iterator<Item = SqlError> {
         self.types.iter().map(|def| {
             let message = format!("type {} no longer hides the built-in one", def.name.sql());
-            SqlError::new(SqlState::WARNING, message)
+            crate::warning(message)
                 .with_detail(
                     "Casts and declarations that its owner has stored now name its schema.",
                 )

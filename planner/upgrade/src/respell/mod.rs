@@ -1,12 +1,15 @@
 //! Respells the stored texts that earlier releases read by rules which are gone. The new spelling
 //! means the same to release 0.13.1 and to this one.
 //!
-//! [`words`] works on tokens, before any text is bound: `folding`, `hidden_types`, and operators.
-//! [`moments`] needs resolved texts. The binder reads other loose spellings in every stored text.
+//! [`words`] works on tokens, before any text is bound: `folding`, `hidden_types`, `literals` and
+//! operators. `refused` repairs the texts that still do not bind, and `moments` needs resolved
+//! ones.
 
 mod folding;
 mod hidden_types;
+mod literals;
 mod moments;
+mod refused;
 
 use std::ops::Range;
 
@@ -23,15 +26,16 @@ use quorate_syntax::operators::before_prefix;
 use quorate_syntax::tokens::tokenize;
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
+pub(crate) use refused::refused;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The definition that has a text.
 #[derive(Clone, Copy)]
-struct Holder<'a> {
-    id: ObjectId,
-    name: &'a QualifiedName,
-    table: Option<&'a TableDef>,
-    routine: Option<&'a RoutineDef>,
+pub(crate) struct Holder<'a> {
+    pub id: ObjectId,
+    pub name: &'a QualifiedName,
+    pub table: Option<&'a TableDef>,
+    pub routine: Option<&'a RoutineDef>,
 }
 
 impl<'a> Holder<'a> {
@@ -41,7 +45,7 @@ impl<'a> Holder<'a> {
 
     /// Whether the text is a body that is stored as it was written.
     fn is_written_body(self, text: &Text) -> bool {
-        matches!(text, Text::Body(_)) && self.routine.is_some_and(|def| !def.has_resolved_body())
+        matches!(text, Text::Body(_)) && self.routine.is_some_and(|def| !def.has_standard_body())
     }
 }
 
@@ -57,7 +61,7 @@ fn respelled<D: Referrer>(def: &D, holder: Holder<'_>, new: Respell<'_>) -> SqlR
 }
 
 /// Respells the texts of all definitions in a database.
-fn respell_all(
+pub(crate) fn respell_all(
     catalog: &CatalogSnapshot,
     change: &mut CatalogChange,
     new: Respell<'_>,
@@ -106,7 +110,7 @@ fn split_operator(token: &Token) -> Option<String> {
     Some(format!("{first} {rest}"))
 }
 
-/// Respells the names and operators in the texts of a database.
+/// Respells the names, operators and typed literals in the texts of a database.
 pub(crate) fn words(
     before: &CatalogSnapshot,
     origin: u32,
@@ -120,13 +124,15 @@ pub(crate) fn words(
         let folds = folds && !sql.is_ascii();
         // The parser folds all letters of the names in other texts.
         let folds_words = folds && holder.is_written_body(text);
-        if !folds && !may_join_operators(sql) && !hiding.may_be_in(sql) {
+        if !folds && !may_join_operators(sql) && !hiding.may_be_in(sql) && !literals::may_be_in(sql)
+        {
             return None;
         }
         let tokens = tokenize(sql).ok()?;
         let mut new = sql.to_owned();
         for (at, token) in tokens.iter().enumerate().rev() {
             let spelled = split_operator(&token.token)
+                .or_else(|| literals::typed(&tokens, at))
                 .or_else(|| folding::folded(token).filter(|_| folds_words))
                 .or_else(|| folding::folded_literal(&tokens, at).filter(|_| folds))
                 .or_else(|| hiding.qualified(&tokens, at, holder, text));
