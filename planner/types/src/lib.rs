@@ -59,7 +59,6 @@ pub mod keyenc;
 pub mod keywords;
 pub mod letters;
 pub mod locale;
-pub mod loose_input;
 pub mod memory;
 pub mod moment;
 pub mod names;

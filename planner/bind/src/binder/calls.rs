@@ -474,14 +474,6 @@ impl Binder<'_> {
                 let args = args.into_iter().map(plain).collect::<SqlResult<_>>()?;
                 return self.resolve(name, args);
             }
-            Err(error) if !self.is_strict() && args.iter().any(|arg| resolve::was_text(arg.ty)) => {
-                let as_text = |arg: Expr| match resolve::was_text(arg.ty) {
-                    true => self.convert(arg, PgType::Text, false),
-                    false => Ok(arg),
-                };
-                let args = args.into_iter().map(as_text).collect::<SqlResult<_>>()?;
-                return self.resolve(name, args).map_err(|_| error);
-            }
             resolved => resolved?,
         };
         resolve::check_arguments(first.name, &types, &resolved)?;
