@@ -1,14 +1,11 @@
 //! Composite values whose definition is elsewhere: in a composite type, or in a table. A column
 //! holds a copy of the definition, which `reshaping` keeps current.
 
-use std::sync::Arc;
-
 use quorate_types::array::{array_of, element_of};
 use quorate_types::collation::Bytewise;
 use quorate_types::simple::composite::RowDef;
 use quorate_types::{PgType, RowType};
 
-use super::{TypeDef, TypeKind};
 use crate::ids::ObjectId;
 use crate::store::objects::Link;
 use crate::store::snapshot::CatalogSnapshot;
@@ -71,16 +68,6 @@ impl CatalogSnapshot {
     /// The tables whose rows the values of a type contain.
     pub fn tables_in(&self, ty: PgType) -> impl Iterator<Item = ObjectId> {
         named_rows(ty).into_iter().filter(|id| self.table_by_id(*id).is_some())
-    }
-
-    /// The tables whose rows are stored as values, each as a composite type.
-    pub fn tables_as_types(&self) -> Vec<TypeDef> {
-        let ids = std::collections::BTreeSet::from_iter(self.stored_types().flat_map(named_rows));
-        let def = |table: &Arc<TableDef>| {
-            let kind = TypeKind::Composite(table.row_type());
-            TypeDef::new(table.id, table.name.clone(), kind)
-        };
-        ids.into_iter().filter_map(|id| self.table_by_id(id)).map(def).collect()
     }
 
     /// A type with the current labels of all enumerated types in it. Its values stay the same.
