@@ -124,17 +124,11 @@ pub fn undefined_function(name: &str, args: &[Arg]) -> SqlError {
     )
 }
 
-/// The rule for casts, comparisons, arithmetic and rounding.
+/// The rule for comparisons, arithmetic and rounding.
 pub(crate) fn of_operator(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     let all = |args: Vec<PgType>, ret| Ok(Some(Resolved { args, ret }));
     match (name, args) {
-        ("pg_cast" | "pg_assign", [value, target]) => {
-            let to = target_type(target)?;
-            all(vec![value.ty, PgType::Text], to)
-        }
-        ("pg_eq" | "pg_using" | "pg_ne" | "pg_lt" | "pg_le" | "pg_gt" | "pg_ge", [a, b])
-        | ("pg_distinct" | "pg_same", [a, b]) => {
-            // Becomes a comparison of DataFusion's; only its type matters here.
+        ("pg_eq" | "pg_ne" | "pg_lt" | "pg_le" | "pg_gt" | "pg_ge", [a, b]) => {
             all(vec![a.ty, b.ty], PgType::Bool)
         }
         ("pg_add" | "pg_sub" | "pg_mul" | "pg_div" | "pg_mod", [a, b]) => {
@@ -148,10 +142,6 @@ pub(crate) fn of_operator(name: &'static str, args: &[Arg]) -> SqlResult<Option<
         ("abs" | "pg_neg" | "pg_plus", [a]) if a.ty == PgType::Unknown => {
             all(vec![PgType::Float8], PgType::Float8)
         }
-        ("pg_element", [a]) => match a.ty {
-            PgType::Array(_) => Err(SqlError::unsupported("an array of arrays in this place")),
-            ty => all(vec![ty], ty),
-        },
         ("pg_neg", [a]) if a.ty == PgType::Interval => all(vec![a.ty], a.ty),
         ("pg_concat", [a, b]) => concat(args, a, b).map(Some),
         ("round" | "trunc", [a]) | ("ceil" | "ceiling" | "floor" | "sign", [a])
@@ -243,12 +233,6 @@ pub(crate) fn of_any_types(name: &'static str, args: &[Arg]) -> SqlResult<Option
             }
         }
         ("pg_typeof", [a]) => all(vec![a.ty], PgType::RegType),
-        ("pg_typeof", [a, _]) => all(vec![a.ty, PgType::Text], PgType::RegType),
-        ("pg_label", [a, target]) => all(vec![a.ty, PgType::Text], labelled_type(a.ty, target)?),
-        ("pg_pad", [a, n]) => {
-            let length = n.literal.as_ref().and_then(whole_number);
-            all(vec![a.ty, PgType::Int4], PgType::Char(length))
-        }
         ("pg_key", [a]) => {
             let ret = match a.ty {
                 PgType::Numeric(_) | PgType::Jsonb | PgType::Array(_) => PgType::Bytea,
@@ -282,16 +266,6 @@ pub fn target_type(target: &Arg) -> SqlResult<PgType> {
         .text()
         .and_then(PgType::parse_display)
         .ok_or_else(|| SqlError::internal("a cast to no type"))
-}
-
-/// What a label makes of a value, which keeps its Arrow type; an empty one takes labels off.
-fn labelled_type(ty: PgType, label: &Arg) -> SqlResult<PgType> {
-    let plain = || PgType::of_arrow(&ty.arrow());
-    let told = match label.text() {
-        Some("") => plain(),
-        _ => Some(target_type(label)?),
-    };
-    told.ok_or_else(|| SqlError::internal("a label on no type"))
 }
 
 fn decimal_digits(ty: PgType) -> u8 {
@@ -620,7 +594,7 @@ fn overload(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
         Choice::One(found) => found,
         Choice::Several => return Err(not_unique(name, args)),
         Choice::None => {
-            let sql_name = if op.is_empty() { names::sql_name(name) } else { op };
+            let sql_name = if op.is_empty() { name } else { op };
             let sql_name = sql_name.trim_start_matches(names::ROWS_OF);
             if crate::resolve::postgres::has(sql_name, args) {
                 return Err(crate::resolve::postgres::refusal(sql_name, args));
