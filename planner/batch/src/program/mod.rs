@@ -13,7 +13,6 @@ mod columns;
 mod filter;
 mod functions;
 mod key_filter;
-mod membership;
 pub mod narrowing;
 mod nearest;
 mod reader;
