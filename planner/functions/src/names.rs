@@ -3,20 +3,6 @@
 /// The prefix of a set-returning function, which is defined as one that returns an array.
 pub const ROWS_OF: &str = "pg_rows_of_";
 
-/// See [`planned_name`].
-pub const PLANNED_REGEXP_REPLACE: &str = "pg_regexp_replace";
-
-/// The name of a function in plans. `regexp_replace` is renamed, because in scan programs of
-/// version 0.1 that name means DataFusion's function.
-pub fn planned_name(name: &'static str) -> &'static str {
-    if name == "regexp_replace" { PLANNED_REGEXP_REPLACE } else { name }
-}
-
-/// The name of a function in SQL.
-pub fn sql_name(name: &str) -> &str {
-    if name == PLANNED_REGEXP_REPLACE { "regexp_replace" } else { name }
-}
-
 /// The functions that operators stand for, the binary operators first.
 const OPERATORS: &[(&str, &str)] = &[
     ("pg_add", "+"),

@@ -6,7 +6,7 @@ use quorate_types::datetime::{self, DAY, Interval, SECOND};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum, owned};
 use quorate_types::numeric::{DECIMAL_NAN, Numeric, division_by_zero, key_of, out_of_range};
-use quorate_types::{PgType, text, zone};
+use quorate_types::{PgType, zone};
 
 use crate::call::Call;
 use crate::cast::{self, convert, float, number, of_number, of_string, string};
@@ -38,12 +38,6 @@ pub(crate) fn define(all: &mut Registry) {
         PgType::Simple(_) => crate::search::concat(call, v),
         _ => concat(call, v),
     });
-    all.rule("pg_cast stable reads=cast", resolve::of_operator, |call, v| {
-        convert(&v[0], call.types[0], call.ret, true)
-    });
-    all.rule("pg_assign stable reads=cast", resolve::of_operator, |call, v| {
-        convert(&v[0], call.types[0], call.ret, false)
-    });
     all.rule(
         [
             "bool|bytea|float4|float8|int2|int4|int8|oid|uuid",
@@ -52,15 +46,15 @@ pub(crate) fn define(all: &mut Registry) {
         resolve::of_any_types,
         |call, v| convert(&v[0], call.types[0], call.ret, true),
     );
-    all.rule("pg_pad", resolve::of_any_types, pad);
     all.rule("pg_raw", resolve::of_any_types, |_, v| Ok(of_string(string(&v[0])?)));
     all.rule("pg_key", resolve::of_any_types, compare_key);
     all.rule("greatest nonstrict", resolve::of_any_types, |call, v| extreme(call, v, true));
     all.rule("least nonstrict", resolve::of_any_types, |call, v| extreme(call, v, false));
-    all.rule("pg_typeof stable nonstrict", resolve::of_any_types, type_of);
-    all.expanded("pg_eq|pg_using|pg_ne|pg_lt|pg_le|pg_gt|pg_ge|pg_element", resolve::of_operator);
-    all.expanded("pg_distinct|pg_same nonstrict", resolve::of_operator);
-    all.expanded("coalesce|nullif|pg_label nonstrict", resolve::of_any_types);
+    all.rule("pg_typeof stable nonstrict", resolve::of_any_types, |call, _| {
+        Ok(Datum::Int(call.types[0].oid().into()))
+    });
+    all.expanded("pg_eq|pg_ne|pg_lt|pg_le|pg_gt|pg_ge", resolve::of_operator);
+    all.expanded("coalesce|nullif nonstrict", resolve::of_any_types);
     define_bitwise(all);
 }
 
@@ -312,14 +306,6 @@ fn concat(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     Ok(of_string(out))
 }
 
-fn pad(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let value = string(&v[0])?.trim_end_matches(' ');
-    Ok(match call.ret {
-        PgType::Char(Some(n)) => of_string(text::pad_char(value, n)),
-        _ => of_string(value),
-    })
-}
-
 /// What DataFusion compares, groups and joins by instead of the value.
 fn compare_key(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     Ok(match (&v[0], call.types[0]) {
@@ -340,13 +326,6 @@ fn compare_key(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         (Datum::Interval(i), _) => Datum::Decimal(i.order()),
         (other, _) => owned(other.clone()),
     })
-}
-
-/// The oid of the type that the pass has written down, or of the value itself.
-fn type_of(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let told = v.get(1).map(|name| string(name).map(PgType::parse_display)).transpose()?;
-    let ty = told.flatten().unwrap_or(call.types[0]);
-    Ok(Datum::Int(i64::from(ty.oid())))
 }
 
 fn bits(v: &[Datum<'_>], op: fn(i64, i64) -> i64) -> SqlResult<Datum<'static>> {

@@ -46,15 +46,8 @@ pub fn assigned(value: &Arg, to: PgType) -> SqlResult<PgType> {
 
 /// The types of a call; `None` if there is no such call.
 pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
-    use PgType::{Bool, Text, Unknown};
+    use PgType::{Bool, Text};
     let (args, ret) = match (name, args) {
-        ("pg_row", args) if args.len() % 2 == 0 => {
-            let ty = |arg: &Arg| if arg.ty == Unknown { Text } else { arg.ty.without_modifier() };
-            let field = |pair: &[Arg]| Ok((name_in(&pair[0])?.to_owned(), ty(&pair[1])));
-            let fields: Vec<_> = args.chunks(2).map(field).collect::<SqlResult<_>>()?;
-            RowType::check(&fields)?;
-            (args.iter().map(ty).collect(), RowType::anonymous(fields).ty())
-        }
         ("pg_field", [row, name]) => (vec![row.ty, Text], field(row.ty, name_in(name)?)?.1),
         ("pg_set_field", [row, value, name]) => {
             (vec![row.ty, assigned(value, field(row.ty, name_in(name)?)?.1)?, Text], row.ty)
@@ -72,9 +65,6 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
 
 pub(crate) fn define(all: &mut Registry) {
     all.rule("pg_field_texts stable", types_of_field_texts, field_texts);
-    all.rule("pg_row nonstrict", types, |call, v| {
-        pack(call.ret, &v.iter().skip(1).step_by(2).cloned().collect::<Vec<_>>())
-    });
     all.rule("pg_field nonstrict", types, |call, v| {
         let (at, _) = field(call.types[0], string(&v[1])?)?;
         Ok(fields(&v[0], call.types[0])?.swap_remove(at))

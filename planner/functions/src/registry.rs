@@ -283,9 +283,9 @@ impl Registry {
         self.0.values().flatten()
     }
 
-    /// The records of a name, as SQL or a plan writes it.
+    /// The records of a name.
     pub fn named(&self, name: &str) -> &[Function] {
-        self.0.get(crate::names::sql_name(name)).map_or(&[], Vec::as_slice)
+        self.0.get(name).map_or(&[], Vec::as_slice)
     }
 
     /// The records that a call of a name may mean, those of a set-returning function included.
@@ -327,18 +327,12 @@ impl Registry {
     /// The names of the functions that plans call.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         let called = self.0.iter().filter(|(_, all)| all.iter().any(Function::is_called));
-        called.map(|(name, _)| *name).chain([crate::names::PLANNED_REGEXP_REPLACE])
+        called.map(|(name, _)| *name)
     }
 
     /// The registry's own copy of a name, if plans call such a function.
     pub fn known(&self, name: &str) -> Option<&'static str> {
-        let found = self.named(name).iter().find(|function| function.is_called())?;
-        Some(if found.name == name { found.name } else { crate::names::planned_name(found.name) })
-    }
-
-    /// Whether a value takes the place of each call of this name.
-    pub fn is_value(&self, name: &str) -> bool {
-        self.named(name).iter().any(|function| !function.is_called())
+        self.named(name).iter().find(|function| function.is_called()).map(|function| function.name)
     }
 
     /// Whether a plan must evaluate each call of this name.

@@ -4,8 +4,8 @@ use futures::executor::block_on;
 use quorate_bind::settings::{Setting, read_by};
 use quorate_bind::tree::{Expr, Function, Kind};
 use quorate_calls::{Form, ORDINARY, forms, types};
+use quorate_functions::cast;
 use quorate_functions::registry::Code;
-use quorate_functions::{REGISTRY, cast};
 use quorate_rows::{Formula, Placement};
 use quorate_types::error::SqlState;
 use quorate_types::fulltext::config::Config;
@@ -59,13 +59,12 @@ fn expressions() -> Vec<(String, Expr)> {
             all.push((form.to_string(), call));
         }
     }
-    let function = Function(REGISTRY.find("pg_cast", &[]).unwrap());
     for (&from, &to) in types().iter().flat_map(|from| types().iter().map(move |to| (from, to))) {
         // A text is read as the values of the other type.
         let samples = if from == PgType::Text { to } else { from };
         for text in ORDINARY.of_type(samples).iter().filter(|_| cast::allowed(from, to).is_some()) {
-            let args = vec![constant(text, from), constant(&to.tag(), PgType::Text)];
-            all.push((format!("{from}::{to}"), Expr::new(Kind::Call(function), to, args)));
+            let cast = Expr::new(Kind::Cast { is_explicit: true }, to, vec![constant(text, from)]);
+            all.push((format!("{from}::{to}"), cast));
         }
     }
     all

@@ -35,8 +35,6 @@ const OF_EXTENSIONS: &[&str] = &[
 const OWN: &[&str] = &[
     "pg_like_escape",
     "pg_check_schedule",
-    "pg_similar",
-    "pg_replacement",
     "pg_get_expr",
     "pg_collat",
     "pg_fit_numeric",

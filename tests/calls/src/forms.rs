@@ -20,8 +20,7 @@ const NAMED_TYPES: &str = "text int4 bool jsonb text[] int4[] json int2 int8 flo
     interval[] oidvector";
 
 /// Only the planner calls these, with arguments that it has checked or written itself.
-const OF_THE_PLANNER: &str =
-    "pg_json_line pg_json_pair pg_json_row pg_pad pg_raw pg_row_hash pg_row_is";
+const OF_THE_PLANNER: &str = "pg_raw pg_row_hash pg_row_is";
 
 /// So many of the first types are common ones.
 const COMMON_TYPES: usize = 7;

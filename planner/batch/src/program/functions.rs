@@ -17,7 +17,6 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::owned;
 use quorate_types::{FormatSettings, PgType, style, watchdog};
 
-use super::membership;
 use crate::context::CONFIG;
 use crate::error::{OrDf as _, OrSql as _, to_datafusion};
 use crate::{kernels, values};
@@ -66,9 +65,6 @@ impl ScalarUDFImpl for Named {
 }
 
 fn invoke(name: &'static str, call: &ScalarFunctionArgs) -> SqlResult<ColumnarValue> {
-    if let ("pg_label", Some(value)) = (name, call.args.first()) {
-        return Ok(value.clone());
-    }
     let is_constant = call.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)))
         && !REGISTRY.is_evaluated_each_time(name);
     let types = call
@@ -94,9 +90,6 @@ fn evaluate(
     rows: usize,
 ) -> SqlResult<ArrayRef> {
     watchdog::progress(rows);
-    if let Some(done) = membership::of_rows(name, types, arrays)? {
-        return Ok(done);
-    }
     let function = REGISTRY
         .find(name, types)
         .ok_or_else(|| SqlError::corrupt(format!("a scan program calls {name}")))?;

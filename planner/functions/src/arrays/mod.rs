@@ -9,7 +9,6 @@ use std::cmp::Ordering;
 use quorate_types::array::{PgArray, array_of, element_of, text_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
-use quorate_types::watchdog::Reported as _;
 use quorate_types::{PgType, Simple, watchdog};
 
 use crate::call::{Call, Evaluator};
@@ -24,8 +23,6 @@ pub(crate) fn define(all: &mut Registry) {
     all.rule("pg_array nonstrict", types::types, build);
     all.rule("pg_subscript", types::types, subscript);
     all.rule("pg_subscript", crate::json::types, subscript);
-    all.rule("pg_any nonstrict", types::types, |call, v| quantified(call, v, true));
-    all.rule("pg_all nonstrict", types::types, |call, v| quantified(call, v, false));
     let overlaps_code: Evaluator = |call, v| {
         match call.types[0] {
             PgType::Simple(Simple::TsQuery) => return crate::search::both(v),
@@ -156,33 +153,6 @@ fn subscript(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 fn order(a: &Datum<'_>, b: &Datum<'_>, ty: PgType) -> SqlResult<Ordering> {
     let key = |value: &Datum<'_>| PgArray::of(vec![owned(value.clone())]).key(ty);
     Ok(key(a)?.cmp(&key(b)?))
-}
-
-fn quantified(call: &Call<'_>, v: &[Datum<'_>], any: bool) -> SqlResult<Datum<'static>> {
-    if matches!(v[1], Datum::Null) {
-        return Ok(Datum::Null);
-    }
-    let items = items(call, v, 1)?;
-    if items.is_empty() {
-        return Ok(Datum::Bool(!any));
-    }
-    let holds: fn(Ordering) -> bool = match string(&v[2])? {
-        "=" => Ordering::is_eq,
-        "<>" => Ordering::is_ne,
-        "<" => Ordering::is_lt,
-        "<=" => Ordering::is_le,
-        ">" => Ordering::is_gt,
-        _ => Ordering::is_ge,
-    };
-    let mut unknown = matches!(v[0], Datum::Null);
-    for item in items.iter().reported().filter(|_| !matches!(v[0], Datum::Null)) {
-        if matches!(item, Datum::Null) {
-            unknown = true;
-        } else if holds(order(&v[0], item, call.types[0])?) == any {
-            return Ok(Datum::Bool(any));
-        }
-    }
-    Ok(if unknown { Datum::Null } else { Datum::Bool(!any) })
 }
 
 fn measure(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {

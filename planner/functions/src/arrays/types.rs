@@ -3,12 +3,12 @@
 
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::SqlResult;
 
 use crate::call::{Arg, Resolved};
 use crate::cast::is_text;
 use crate::resolve::common::common_type;
-use crate::resolve::{comparable, undefined};
+use crate::resolve::undefined;
 
 /// The common array and element types of a call's arguments.
 fn both(name: &str, args: &[Arg], array_at: usize) -> SqlResult<(PgType, PgType)> {
@@ -52,19 +52,6 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         }
         ("pg_slice", [array, bounds @ ..]) if is_array(array) && bounds.len() > 1 => {
             to([vec![array.ty], vec![Int4; bounds.len()]].concat(), array.ty)
-        }
-        ("pg_any" | "pg_all", [value, array, _]) => {
-            let item = Arg { ty: element(array).unwrap_or(PgType::Unknown), literal: None };
-            if !is_array(array) && array.ty != PgType::Unknown {
-                let message = "op ANY/ALL (array) requires array on right side";
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            let ty = match comparable(value, &item, "=")? {
-                // An element may be longer than the value.
-                PgType::Char(_) => PgType::Char(None),
-                ty => ty,
-            };
-            to(vec![ty, array_of(ty)?, Text], Bool)
         }
         ("pg_concat", [array, item])
             if is_array(array) && !is_array(item) && item.ty != PgType::Unknown =>

@@ -20,54 +20,12 @@ use crate::cast::{self, of_string, string};
 use crate::json::values::{key_of, to_json};
 use crate::registry::Registry;
 
-/// `{"a":1}` of names and values: a row as `row_to_json` gives it,
-/// and as `json_agg` puts it into a list.
-pub const JSON_LINE: &str = "pg_json_line";
-/// `"a" : 1`
-pub const JSON_PAIR: &str = "pg_json_pair";
-/// Builds a `json` object from a list of pairs.
-pub const JSON_OBJECT: &str = "pg_json_object";
-/// Builds a `jsonb` object from a list of pairs.
-pub const JSONB_OBJECT: &str = "pg_jsonb_object";
-/// Marks a list item that goes on its own line. JSON text never contains this character.
-pub const OWN_LINE: char = '\u{1}';
-
-/// A row as `row_to_json` gives it, of names and values.
-pub const JSON_ROW: &str = "pg_json_row";
-
 /// Functions that take any number of values of any types.
-const BUILDERS: &[&str] = &[
-    "json_build_object",
-    "jsonb_build_object",
-    "json_build_array",
-    "jsonb_build_array",
-    JSON_ROW,
-    JSON_LINE,
-    JSON_PAIR,
-];
-
-/// The types of a call that takes `json` and nothing else.
-fn types_of_json(name: &str, args: &[Arg]) -> Option<Resolved> {
-    use PgType::{Json, Jsonb};
-    let [value] = args else { return None };
-    let (fits, ret) = match name {
-        JSON_OBJECT => (value.ty == Json, Json),
-        JSONB_OBJECT => (value.ty == Json, Jsonb),
-        "row_to_json" if matches!(value.ty, PgType::Simple(quorate_types::Simple::Row(_))) => {
-            return Some(Resolved { args: vec![value.ty], ret: Json });
-        }
-        // CASE does not distinguish `json` from `jsonb`.
-        "row_to_json" => (matches!(value.ty, Json | Jsonb), Json),
-        _ => return None,
-    };
-    fits.then(|| Resolved { args: vec![Json], ret })
-}
+const BUILDERS: &[&str] =
+    &["json_build_object", "jsonb_build_object", "json_build_array", "jsonb_build_array"];
 
 /// The types of a call; `None` if there is no such call.
 pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
-    if let Some(resolved) = types_of_json(name, args) {
-        return Ok(Some(resolved));
-    }
     use PgType::{Bool, Int4, Json, Jsonb, Text, Unknown};
     let to = |args, ret| Ok(Some(Resolved { args, ret }));
     let json_type = if name.starts_with("jsonb") || name == "to_jsonb" { Jsonb } else { Json };
@@ -128,6 +86,13 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             let known = |arg: &Arg| if arg.ty == Unknown { Text } else { arg.ty };
             to(args.iter().map(known).collect(), json_type)
         }
+        ("row_to_json", [value])
+            if matches!(value.ty, PgType::Simple(quorate_types::Simple::Row(_))) =>
+        {
+            to(vec![value.ty], Json)
+        }
+        // CASE does not distinguish `json` from `jsonb`.
+        ("row_to_json", [value]) if matches!(value.ty, Json | Jsonb) => to(vec![Json], Json),
         ("to_json" | "to_jsonb", [value]) if value.ty != Unknown => to(vec![value.ty], json_type),
         _ => types_of_lists(name, args, json_type),
     }
@@ -181,12 +146,6 @@ pub(crate) fn define(all: &mut Registry) {
     all.rule("json_typeof|jsonb_typeof", types, |_, v| Ok(of_string(kind(&read(&v[0])?.value))));
     all.rule("json_array_length|jsonb_array_length", types, length);
     all.rule("json_build_object|jsonb_build_object stable nonstrict", types, build_object);
-    all.rule("pg_json_row|pg_json_line|pg_json_pair stable nonstrict", types, parts_of_lists);
-    all.rule("pg_json_object|pg_jsonb_object", types, |call, v| {
-        let list = string(&v[0])?;
-        let pairs = list.strip_prefix('[').and_then(|list| list.strip_suffix(']'));
-        done(call, format!("{{ {} }}", pairs.unwrap_or(list)))
-    });
     all.rule("json_build_array|jsonb_build_array stable nonstrict", types, |call, v| {
         let items = v.iter().zip(call.types).map(|(value, ty)| to_json(value, *ty));
         let items = items.collect::<SqlResult<Vec<String>>>()?;
@@ -385,26 +344,6 @@ fn build_object(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         parts.push(format!("{key} : {}", to_json(&pair[1], types[1])?));
     }
     done(call, format!("{{{}}}", parts.join(", ")))
-}
-
-/// A row as an object, and a key with its value.
-fn parts_of_lists(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let mut parts = Vec::with_capacity(v.len() / 2);
-    let between = if call.name == JSON_PAIR { " : " } else { ":" };
-    for (pair, types) in v.chunks(2).zip(call.types.chunks(2)) {
-        if matches!(pair[0], Datum::Null) {
-            let message = "field name must not be null";
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-        let key = key_of(&pair[0], types[0])?;
-        parts.push(format!("{key}{between}{}", to_json(&pair[1], types[1])?));
-    }
-    let parts = parts.join(",");
-    Ok(of_string(match call.name {
-        JSON_PAIR => parts,
-        JSON_LINE => format!("{OWN_LINE}{{{parts}}}"),
-        _ => format!("{{{parts}}}"),
-    }))
 }
 
 fn without_nulls(value: Json) -> Json {

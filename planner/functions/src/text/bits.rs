@@ -10,8 +10,6 @@ use crate::call::Call;
 use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {
-    // `B'101'` and `X'1F'`
-    all.add("pg_bits(bit) bit", |_, v| Ok(v[0].bytes()?.to_vec().into()));
     all.add("pg_bitand|pg_bitor|pg_bitxor(bit, bit) bit", bitwise);
     all.add("pg_bitnot(bit) bit", |_, v| {
         Ok(v[0].bytes()?.iter().map(|bit| bit ^ 1).collect::<Vec<_>>().into())

@@ -106,8 +106,6 @@ fn define_conversions(all: &mut Registry) {
     all.add("quote_ident(text) text", |_, v| Ok(of_string(quote_ident(string(&v[0])?))));
     all.add(["overlay(text, text, int4) text", "overlay(text, text, int4, int4) text"], overlay);
     all.add(["like_escape(text, text) text", "pg_like_escape(text, text) text"], like_escape);
-    all.add("pg_similar(text, text) text", similar);
-    all.add("pg_replacement(text) text", replacement);
     all.add("encode(bytea, text) text", encode);
     all.add("decode(text, text) bytea", decode);
     all.rule("concat stable nonstrict", resolve::of_any_types, concat);
@@ -410,68 +408,6 @@ fn like_escape(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             out.push_str("\\\\");
         } else {
             out.push(c);
-        }
-    }
-    Ok(of_string(out))
-}
-
-/// A pattern of SIMILAR TO as the crate `regex` reads it. Version 0.1 sends this in scan programs.
-fn similar(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let escape = string(&v[1])?.chars().next();
-    let mut out = String::from("^(?:");
-    let mut pattern = string(&v[0])?.chars().reported();
-    let mut inside = false;
-    while let Some(c) = pattern.next() {
-        if Some(c) == escape {
-            let next = pattern.next().ok_or_else(|| {
-                SqlError::new(
-                    SqlState::INVALID_ESCAPE_SEQUENCE,
-                    "a SIMILAR TO pattern must not end with its escape character",
-                )
-            })?;
-            if next == '"' {
-                return Err(SqlError::unsupported("an escape-double-quote separator"));
-            }
-            out.push('\\');
-            out.push(next);
-            continue;
-        }
-        match c {
-            ']' => inside = false,
-            '[' => inside = true,
-            _ => {}
-        }
-        match c {
-            _ if inside => out.push(c),
-            '%' => out.push_str(".*"),
-            '_' => out.push('.'),
-            '\\' | '.' | '^' | '$' => {
-                out.push('\\');
-                out.push(c);
-            }
-            '(' => out.push_str("(?:"),
-            other => out.push(other),
-        }
-    }
-    out.push_str(")$");
-    // `.` of SQL is any character, the end of a line too.
-    Ok(of_string(format!("(?s){out}")))
-}
-
-/// The replacement of `regexp_replace` as DataFusion reads it: `\\1` is `${1}` there. Version 0.1
-/// sends this in scan programs.
-fn replacement(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let mut out = String::new();
-    let mut rest = string(&v[0])?.chars();
-    while let Some(c) = rest.next() {
-        match c {
-            '$' => out.push_str("$$"),
-            '\\' => match rest.next() {
-                Some('&') => out.push_str("${0}"),
-                Some(digit @ '1'..='9') => out.push_str(&format!("${{{digit}}}")),
-                _ => return Err(SqlError::unsupported("a backslash in a replacement")),
-            },
-            other => out.push(other),
         }
     }
     Ok(of_string(out))

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use quorate_bind::tree::{AggregateCall, Col, Cols, Expr, Kind, SortKey, Table};
-use quorate_functions::names::{operator_symbol, sql_name};
+use quorate_functions::names::operator_symbol;
 use quorate_functions::session::SessionValue;
 use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
@@ -102,7 +102,7 @@ impl<'p> Names<'p> {
             {
                 infix(operator_symbol(function.0.name))
             }
-            Kind::Call(function) | Kind::Variadic(function) => call(sql_name(function.0.name)),
+            Kind::Call(function) | Kind::Variadic(function) => call(function.0.name),
             Kind::Routine(routine) => call(routine.def.name.local()),
             Kind::Cast { .. } => format!("({})::{}", args[0], expr.ty),
             Kind::Collate(derived) => {

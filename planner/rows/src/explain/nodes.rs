@@ -321,11 +321,7 @@ impl Printer<'_> {
                 let function = calls[0]
                     .function
                     .map_or(name(calls[0].column).as_str(), |function| function.0.name);
-                named(
-                    "Function Scan",
-                    "Function Name",
-                    quorate_functions::names::sql_name(function),
-                )
+                named("Function Scan", "Function Name", function)
             }
             Op::Cte { id, .. } => named("CTE Scan", "CTE Name", &cte_name(id.0)),
             Op::WorkTable { id, .. } => named("WorkTable Scan", "CTE Name", &cte_name(id.0)),
