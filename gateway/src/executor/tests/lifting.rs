@@ -54,6 +54,8 @@ async fn beside_older_nodes_the_catalog_is_lifted_only_in_memory() {
     run(&mut client, "CREATE TABLE u (n int); CREATE INDEX ON u ((n + 1))").await.unwrap();
     let error = run(&mut client, "INSERT INTO t VALUES (1)").await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+    // This releases the statement's table lock, for which the rebuild would wait.
+    client.fail();
     let rows = stored(&client.gateway).await;
     assert!(rows.level().is_none() && !is_stale(&rows));
     assert!(table_named(&rows, "u").recorded_formats().all(|format| *format == 45));
@@ -108,4 +110,27 @@ async fn before_the_jump_the_origin_is_an_error_that_names_the_nodes() {
     node.origin_format.store(32, Ordering::Relaxed);
     node.format.store(LEVEL, Ordering::Relaxed);
     assert_eq!(cluster.origin_format().await.unwrap(), Some(32));
+}
+
+#[tokio::test]
+async fn a_row_that_a_stale_index_refuses_can_be_updated_and_deleted() {
+    let (_, _, mut client) = cluster();
+    let sql = "CREATE TABLE t (n int, note text); INSERT INTO t VALUES (0), (1); \
+        CREATE UNIQUE INDEX shares ON t ((n + 1))";
+    run(&mut client, sql).await.unwrap();
+    overwrite(&client.gateway, |catalog| {
+        let mut table = table_named(catalog, "t");
+        table.computed[0].generated = Some(String::from("(100 / n)"));
+        table.indexes[1].stale = true;
+        put_table(&table).unwrap()
+    })
+    .await;
+    run(&mut client, "UPDATE t SET note = 'seen'").await.unwrap();
+    let error = run(&mut client, "UPDATE t SET n = 1 WHERE n = 0").await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+    run(&mut client, "DELETE FROM t WHERE n = 0").await.unwrap();
+    client.gateway.schema.upgrade().await.unwrap();
+    let error = run(&mut client, "INSERT INTO t VALUES (0)").await.unwrap_err();
+    assert_eq!(error.sqlstate.code(), "22012");
+    assert_eq!(run(&mut client, "TABLE t").await, Ok(1));
 }

@@ -24,6 +24,8 @@ pub struct Shape {
     generated: (Program, Vec<usize>),
     checks: Vec<(Program, Slot, String, CheckKind)>,
     parts: (Program, Vec<Slot>),
+    /// The same without the expressions of stale indexes, if the table has any.
+    fresh_parts: Option<(Program, Vec<Slot>)>,
     stale_keys: Vec<IndexId>,
     /// The indexes that have an array of floats.
     float_keys: Vec<IndexId>,
@@ -54,6 +56,20 @@ fn guarded_parts(RowShape { def, parts, .. }: &RowShape) -> Vec<Expr> {
     def.computed.iter().zip(parts).map(guarded).collect()
 }
 
+/// The same with NULL for those that only stale indexes have; `None` if there are none.
+fn fresh_parts(shape: &RowShape) -> Option<Vec<Expr>> {
+    let is_stale = |part: &ColumnDef| {
+        let mut users = shape.def.indexes.iter().filter(|index| index.uses_part(part.id));
+        users.all(|index| index.stale && !index.is_filled)
+    };
+    let fresh = |(part, value): (&ColumnDef, Expr)| match is_stale(part) {
+        true => Expr::null(value.ty),
+        false => value,
+    };
+    let parts = &shape.def.computed;
+    parts.iter().any(is_stale).then(|| parts.iter().zip(guarded_parts(shape)).map(fresh).collect())
+}
+
 fn float_keys(table: &TableDef) -> Vec<IndexId> {
     let has_floats = |index: &&IndexDef| {
         let mut columns = index.columns.iter().filter_map(|part| table.part(part.column));
@@ -80,6 +96,7 @@ impl Shape {
             generated: (generated, shape.generated.iter().map(|(place, _)| *place).collect()),
             checks,
             parts: builder.program(&guarded_parts(shape))?,
+            fresh_parts: fresh_parts(shape).map(|parts| builder.program(&parts)).transpose()?,
             stale_keys: shape.stale_keys.clone(),
             float_keys: float_keys(&shape.def),
             quantizers: None,
@@ -215,8 +232,15 @@ impl Shape {
         }
         if !self.parts.1.is_empty() {
             self.swap(row, frame);
-            self.parts.0.run(frame).await?;
-            let parts: Row = self.parts.1.iter().map(|slot| frame[*slot].clone()).collect();
+            let slots = match (self.parts.0.run(frame).await, &mut self.fresh_parts) {
+                // A changed function may refuse a stored row, which must stay open to correction.
+                (Err(error), Some((program, slots))) if error.sqlstate.code().starts_with("22") => {
+                    Box::pin(program.run(frame)).await?;
+                    &*slots
+                }
+                (done, _) => done.map(|()| &self.parts.1)?,
+            };
+            let parts: Row = slots.iter().map(|slot| frame[*slot].clone()).collect();
             self.swap(row, frame);
             row.extend(parts);
         }
@@ -232,6 +256,7 @@ impl Shape {
             .chain(self.bound.iter_mut().map(|(program, _)| program));
         checks
             .chain([&mut self.generated.0, &mut self.parts.0])
+            .chain(self.fresh_parts.iter_mut().map(|(program, _)| program))
             .for_each(|program| program.reset(Reset::Release));
     }
 }
