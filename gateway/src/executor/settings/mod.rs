@@ -17,6 +17,7 @@ use std::time::Duration;
 use cache::CachedSettings;
 pub(crate) use cache::{CtidOutput, Logged};
 use defs::{Kind, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::catalog::roles::restricted::is_restricted;
 use quorate_planner::error::{SqlError, SqlState};
@@ -26,39 +27,32 @@ use quorate_planner::types::locale::Locale;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{FormatSettings, Zone};
 
+use super::transaction::on_or_off;
+
 /// The value of a setting of the cluster that is a time. Only `ALTER SYSTEM` changes it.
-pub(crate) fn system_duration(
-    catalog: &quorate_planner::catalog::CatalogSnapshot,
-    name: &str,
-) -> Duration {
+pub(crate) fn system_duration(catalog: &CatalogSnapshot, name: &str) -> Duration {
     Duration::from_millis(defs::millis(system_text(catalog, name)).unwrap_or(0))
 }
 
 /// Whether the rows of any table expire.
-pub(crate) fn expires_rows(catalog: &quorate_planner::catalog::CatalogSnapshot) -> bool {
+pub(crate) fn expires_rows(catalog: &CatalogSnapshot) -> bool {
     system_flag(catalog, defs::EXPIRE_ROWS)
 }
 
 /// The value of a setting of the cluster that is on or off.
-pub(crate) fn system_flag(catalog: &quorate_planner::catalog::CatalogSnapshot, name: &str) -> bool {
+pub(crate) fn system_flag(catalog: &CatalogSnapshot, name: &str) -> bool {
     let value = system_text(catalog, name);
     find(name).is_some_and(|def| def.check(value, def.default).is_ok_and(|value| value == "on"))
 }
 
 /// The value of a setting of the cluster.
-pub(crate) fn system_text<'c>(
-    catalog: &'c quorate_planner::catalog::CatalogSnapshot,
-    name: &str,
-) -> &'c str {
+pub(crate) fn system_text<'c>(catalog: &'c CatalogSnapshot, name: &str) -> &'c str {
     let set = catalog.access().system.0.get(name).map(String::as_str);
     set.or(find(name).map(|def| def.default)).unwrap_or_default()
 }
 
 /// The value of a setting of the cluster that is a count.
-pub(crate) fn system_count(
-    catalog: &quorate_planner::catalog::CatalogSnapshot,
-    name: &str,
-) -> usize {
+pub(crate) fn system_count(catalog: &CatalogSnapshot, name: &str) -> usize {
     let Some(def) = find(name) else { return 0 };
     let set = catalog.access().system.0.get(name).and_then(|set| def.check_for_system(set)?.ok());
     set.as_deref().unwrap_or(def.default).parse().unwrap_or(0)
@@ -126,6 +120,14 @@ pub struct Saved {
     values: Arc<Values>,
     undo: Arc<Restored>,
     local: Arc<Restored>,
+}
+
+/// Stores the entry of a setting, or removes it.
+fn put<T>(entries: &mut BTreeMap<Name, T>, name: &Name, value: Option<T>) {
+    match value {
+        Some(value) => entries.insert(name.clone(), value),
+        None => entries.remove(name),
+    };
 }
 
 fn folded(name: &str) -> impl Iterator<Item = u8> {
@@ -209,19 +211,13 @@ impl SessionSettings {
     /// The defaults.
     pub fn new(user: &str, max_clock_offset: Duration) -> Self {
         let max_clock_offset = format!("{}ms", max_clock_offset.as_millis());
+        let has_tls = quorate_proto::tls::node_certs().is_some();
         Self {
             values: Arc::default(),
             at_start: Arc::new(BTreeMap::from([
                 (defs::SESSION_USER.into(), user.to_string()),
                 ("max_clock_offset".into(), max_clock_offset),
-                (
-                    "ssl".into(),
-                    String::from(if quorate_proto::tls::node_certs().is_some() {
-                        "on"
-                    } else {
-                        "off"
-                    }),
-                ),
+                ("ssl".into(), on_or_off(has_tls).to_owned()),
             ])),
             undo: Arc::default(),
             local: Arc::default(),
@@ -253,7 +249,7 @@ impl SessionSettings {
     /// Sets `is_superuser`, which follows the session's role.
     pub fn set_superuser(&mut self, is_superuser: bool) {
         const NAME: &str = "is_superuser";
-        let value = if is_superuser { "on" } else { "off" };
+        let value = on_or_off(is_superuser);
         if self.builtin(NAME) != value {
             Arc::make_mut(&mut self.at_start).insert(NAME.into(), value.to_owned());
             self.changed.insert(NAME.into());
@@ -424,11 +420,7 @@ impl SessionSettings {
                 of_transaction.remove(&name);
             }
         }
-        let values = self.values_mut();
-        match value {
-            Some(value) => values.insert(name.clone(), value),
-            None => values.remove(&name),
-        };
+        put(self.values_mut(), &name, value);
         if AFFECT_MEANING.contains(&&*name) {
             self.update_derived();
         }
@@ -531,11 +523,7 @@ impl SessionSettings {
                 Some(hidden) => hidden.clone(),
                 None => continue,
             };
-            let values = self.values_mut();
-            match restored {
-                Some(value) => values.insert(name.clone(), value),
-                None => values.remove(&name),
-            };
+            put(self.values_mut(), &name, restored);
             self.changed.insert(name);
         }
         self.local = Arc::default();
@@ -568,15 +556,8 @@ impl SessionSettings {
     /// Restores one setting of a savepoint, and leaves the others as they are.
     pub fn restore(&mut self, saved: &Saved, name: &str) {
         let name: Name = find(name).map_or(name.to_ascii_lowercase().into(), |def| def.name.into());
-        match saved.values.get(&name) {
-            Some(value) => self.values_mut().insert(name.clone(), value.clone()),
-            None => self.values_mut().remove(&name),
-        };
-        let local = Arc::make_mut(&mut self.local);
-        match saved.local.get(&name) {
-            Some(hidden) => local.insert(name.clone(), hidden.clone()),
-            None => local.remove(&name),
-        };
+        put(self.values_mut(), &name, saved.values.get(&name).cloned());
+        put(Arc::make_mut(&mut self.local), &name, saved.local.get(&name).cloned());
         self.update_derived();
         self.changed.insert(name);
     }

@@ -202,6 +202,12 @@ impl Executor {
         }
     }
 
+    /// Takes the relations of a plan. Returns `false` if its statement must be planned again.
+    async fn enter_plan(&mut self, plan: &Prepared, of: &Statement) -> Result<bool, SqlError> {
+        Ok(!self.txn.use_newest_code(plan)
+            && self.txn.enter(&plan.demands.relations, (&self.settings, &of.text)).await?)
+    }
+
     /// The plan of a prepared statement for the open transaction, which takes its relations.
     async fn current_plan_to_run(
         &mut self,
@@ -210,14 +216,7 @@ impl Executor {
     ) -> Result<Arc<Prepared>, SqlError> {
         let plan = loop {
             let plan = self.planner().current_plan(prepared).await?;
-            if self.txn.use_newest_code(&plan) {
-                continue;
-            }
-            if self
-                .txn
-                .enter(&plan.demands.relations, (&self.settings, &prepared.statement.text))
-                .await?
-            {
+            if self.enter_plan(&plan, &prepared.statement).await? {
                 break plan;
             }
         };
@@ -241,10 +240,7 @@ impl Executor {
     ) -> Result<Arc<Prepared>, SqlError> {
         loop {
             let plan = self.planner().plan(statement, &[]).await?;
-            if self.txn.use_newest_code(&plan) {
-                continue;
-            }
-            if self.txn.enter(&plan.demands.relations, (&self.settings, &statement.text)).await? {
+            if self.enter_plan(&plan, statement).await? {
                 return Ok(plan);
             }
         }
@@ -261,10 +257,7 @@ impl Executor {
         loop {
             let mut planner = StatementPlanner { options: &mut options, ..self.planner() };
             let plan = planner.plan(query, &[]).await?;
-            if self.txn.use_newest_code(&plan) {
-                continue;
-            }
-            if self.txn.enter(&plan.demands.relations, (&self.settings, &query.text)).await? {
+            if self.enter_plan(&plan, query).await? {
                 return Ok(plan);
             }
         }

@@ -362,10 +362,8 @@ impl Transaction {
     }
 
     pub(crate) fn catalog(&self) -> Arc<CatalogSnapshot> {
-        match &self.state {
-            State::Implicit(open) | State::Block(open) => open.catalog().clone(),
-            State::Idle | State::Failed(_) => self.store.current().of(&self.home),
-        }
+        self.open()
+            .map_or_else(|| self.store.current().of(&self.home), |open| open.catalog().clone())
     }
 
     /// Ends the session if the name of its database now stands for another one, or for none. An
@@ -516,7 +514,7 @@ impl Transaction {
 
     /// The node's catalog, if it has changed since the open transaction chose its own.
     pub(crate) fn newer_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
-        let (State::Implicit(open) | State::Block(open)) = &self.state else { return None };
+        let open = self.open()?;
         let newest = self.store.current();
         (newest.version() > open.schema.view.base.catalog.version()).then(|| newest.of(&self.home))
     }
