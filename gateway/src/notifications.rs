@@ -323,12 +323,6 @@ impl Seen {
     }
 }
 
-fn span() -> Span {
-    let start = keys::system_prefix(SystemClass::Notifications);
-    let end = keys::prefix_end(&start);
-    Span::new(start, end)
-}
-
 /// Delivers notifications to the listeners of this gateway, and prompts other gateways to read.
 pub struct Notifications {
     kv: Arc<KvClient>,
@@ -374,7 +368,7 @@ impl Notifications {
         let began = self.kv.clock().monotonic();
         let txn = Txn::begin(self.kv.clone(), false);
         let mut there = HashSet::new();
-        let mut left = Some(span());
+        let mut left = Some(Span::of_prefix(keys::system_prefix(SystemClass::Notifications)));
         while let Some(span) = left {
             let page = txn.scan(ScanRequest::all(span)).await?;
             left = page.resume;

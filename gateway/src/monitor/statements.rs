@@ -40,7 +40,7 @@ pub struct Statements {
     pub samples: Samples,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Measured {
     row: StatementRow,
     /// The sum of squared deviations from the mean (Welford).
@@ -256,17 +256,7 @@ impl Statements {
             text: Arc::from(text),
             ..StatementRow::default()
         };
-        let (forwarded, failed, details) = Default::default();
-        let measured = Measured {
-            row,
-            squares: 0.0,
-            votes: 0,
-            shared_id,
-            example,
-            forwarded,
-            failed,
-            details,
-        };
+        let measured = Measured { row, shared_id, example, ..Measured::default() };
         note(all.entry(key).or_insert(measured));
         key
     }

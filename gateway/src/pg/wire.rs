@@ -173,27 +173,6 @@ impl Wire {
         self.encoding
     }
 
-    /// Whether the client has closed its end, as far as that is known without waiting.
-    pub fn is_gone(&self) -> bool {
-        let socket = self.socket.tcp();
-        if self.is_encrypted() {
-            // The client's `close_notify` waits in the socket like any other data.
-            let ready = socket.ready(Interest::READABLE).now_or_never();
-            return ready.is_some_and(|ready| ready.map_or(true, |ready| ready.is_read_closed()));
-        }
-        matches!(socket.peek(&mut [0]).now_or_never(), Some(Ok(0) | Err(_)))
-    }
-
-    /// Returns once the client has closed its end.
-    pub async fn gone(&self) {
-        // Unread input makes the socket ready at once.
-        while let Ok(ready) = self.socket.tcp().ready(Interest::READABLE).await
-            && !ready.is_read_closed()
-        {
-            runtime::pause(DISCONNECT_POLL_INTERVAL).await;
-        }
-    }
-
     /// Appends a message to the output.
     pub fn put(&mut self, message: &PgWireBackendMessage) -> Result<(), WireError> {
         let start = self.output.len();
@@ -374,11 +353,22 @@ impl Output for Wire {
     }
 
     fn is_gone(&self) -> bool {
-        Wire::is_gone(self)
+        let socket = self.socket.tcp();
+        if self.is_encrypted() {
+            // The client's `close_notify` waits in the socket like any other data.
+            let ready = socket.ready(Interest::READABLE).now_or_never();
+            return ready.is_some_and(|ready| ready.map_or(true, |ready| ready.is_read_closed()));
+        }
+        matches!(socket.peek(&mut [0]).now_or_never(), Some(Ok(0) | Err(_)))
     }
 
     async fn gone(&self) {
-        Wire::gone(self).await;
+        // Unread input makes the socket ready at once.
+        while let Ok(ready) = self.socket.tcp().ready(Interest::READABLE).await
+            && !ready.is_read_closed()
+        {
+            runtime::pause(DISCONNECT_POLL_INTERVAL).await;
+        }
     }
 }
 

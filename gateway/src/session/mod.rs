@@ -322,7 +322,7 @@ impl Session {
                 self.execute_named(&portal, rows_max, out).await
             }
             Request::CloseStatement(name) => {
-                self.portals.close_statement(name);
+                self.portals.deallocate(Some(name));
                 self.executor.listed.remove(Some(name));
                 Ok(out.put(Answer::Closed)?)
             }

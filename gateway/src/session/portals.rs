@@ -195,11 +195,6 @@ impl Portals {
         self.unnamed.take_if(|portal| portal.savepoints >= savepoint);
     }
 
-    /// Closes a statement.
-    pub fn close_statement(&mut self, name: &str) {
-        self.statements.remove(name);
-    }
-
     /// Closes a portal.
     pub fn close_portal(&mut self, name: &str) {
         self.remove_portal(name);

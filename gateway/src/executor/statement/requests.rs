@@ -225,7 +225,7 @@ impl Executor {
             Request::Command(statement) => {
                 check_allowed(&statement.kind, overrides, self.restriction)?;
                 serving.has_begun_block |= self.txn.enter_implicit_block();
-                return self.command_for_routine(*statement, overrides).await;
+                return self.nested_command(*statement, overrides, Situation::default()).await;
             }
         }
         Ok(Response::default())
@@ -253,16 +253,7 @@ impl Executor {
         checked.and(ended)
     }
 
-    /// Runs a command with the role and the settings of the routines around it.
-    pub(crate) async fn command_for_routine(
-        &mut self,
-        statement: Statement,
-        overrides: &Overrides,
-    ) -> Result<Response, SqlError> {
-        self.nested_command(statement, overrides, Situation::default()).await
-    }
-
-    /// Runs a command inside the running statement.
+    /// Runs a command inside the running statement, with the role and settings of its routines.
     pub(crate) async fn nested_command(
         &mut self,
         statement: Statement,
