@@ -1,18 +1,13 @@
-//! Scripts and data as people save them: with a byte-order mark, in UTF-16, with the line ends of
-//! any system. Known binary formats are refused by name.
+//! Scripts in UTF-8, or in UTF-16 with a byte-order mark. Known binary formats are refused by name.
 
-use std::io::{self, BufRead, BufReader, Read as _};
+use std::io::{self, BufRead, BufReader};
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use encoding_rs::Encoding;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
 /// Input that is read line by line.
 pub struct Lines {
     input: Box<dyn BufRead + Send>,
-    /// Whether a lone CR ends a line. That holds only until the first LF.
-    splits_at_cr: bool,
-    /// Whether the last line ended with a lone CR, which was replaced by LF.
-    pub ended_with_cr: bool,
     /// Lines read so far.
     pub number: usize,
 }
@@ -25,17 +20,6 @@ const NO_SCRIPTS: [(&[u8], &str); 4] = [
     (b"PK\x03\x04", "it is compressed; unpack it with unzip -p FILE"),
 ];
 
-/// The encoding of text that is not in one that extends ASCII.
-fn wide(head: &[u8]) -> Option<&'static Encoding> {
-    match head {
-        [0xff, 0xfe, ..] => Some(UTF_16LE),
-        [0xfe, 0xff, ..] => Some(UTF_16BE),
-        [a, 0, b, 0, ..] if *a > 0 && *b > 0 => Some(UTF_16LE),
-        [0, a, 0, b, ..] if *a > 0 && *b > 0 => Some(UTF_16BE),
-        _ => None,
-    }
-}
-
 impl Lines {
     /// Lines of a script.
     ///
@@ -46,21 +30,22 @@ impl Lines {
         if let Some((_, why)) = NO_SCRIPTS.iter().find(|(magic, _)| head.starts_with(magic)) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, *why));
         }
-        if let Some(encoding) = wide(head) {
-            let decoded = DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input);
+        // A backslash command would take the rest of such a file for its arguments.
+        if head.contains(&b'\r') && !head.contains(&b'\n') && head.contains(&b'\\') {
+            let why = "its lines end with CR alone; save it with LF or CRLF";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
+        if Encoding::for_bom(head).is_some() {
+            let mut decoder = DecodeReaderBytesBuilder::new();
+            let decoded = decoder.utf8_passthru(true).strip_bom(true).build(input);
             input = Box::new(BufReader::new(decoded));
         }
-        if input.fill_buf()?.starts_with("\u{feff}".as_bytes()) {
-            input.consume('\u{feff}'.len_utf8());
-        }
-        let head = input.fill_buf()?;
-        let splits_at_cr = head.contains(&b'\r') && !head.contains(&b'\n');
-        Ok(Self { splits_at_cr, ..Self::of_data(input) })
+        Ok(Self::of_data(input))
     }
 
     /// Lines of data, whatever that is.
     pub fn of_data(input: Box<dyn BufRead + Send>) -> Self {
-        Self { input, splits_at_cr: false, ended_with_cr: false, number: 0 }
+        Self { input, number: 0 }
     }
 
     /// Reads the next line with its end into an empty buffer. Returns whether there was one.
@@ -68,28 +53,9 @@ impl Lines {
     /// # Errors
     /// The input cannot be read.
     pub fn next(&mut self, line: &mut Vec<u8>) -> io::Result<bool> {
-        self.ended_with_cr = false;
-        if self.splits_at_cr {
-            self.read_to_cr_or_lf(line)?;
-        } else {
-            self.input.read_until(b'\n', line)?;
-        }
+        self.input.read_until(b'\n', line)?;
         self.number += usize::from(!line.is_empty());
         Ok(!line.is_empty())
-    }
-
-    fn read_to_cr_or_lf(&mut self, line: &mut Vec<u8>) -> io::Result<()> {
-        for byte in self.input.by_ref().bytes() {
-            let byte = byte?;
-            self.ended_with_cr = byte == b'\r';
-            self.splits_at_cr = byte != b'\n';
-            if matches!(byte, b'\r' | b'\n') {
-                line.push(b'\n');
-                break;
-            }
-            line.push(byte);
-        }
-        Ok(())
     }
 }
 
@@ -127,17 +93,16 @@ mod tests {
         for saved in [
             text.as_bytes().to_vec(),
             format!("\u{feff}{text}").into_bytes(),
-            text.replace('\n', "\r").into_bytes(),
             utf16(u16::to_le_bytes, "\u{feff}"),
             utf16(u16::to_be_bytes, "\u{feff}"),
-            utf16(u16::to_le_bytes, ""),
-            utf16(u16::to_be_bytes, ""),
         ] {
             let lines = read(&saved).expect("is read");
             assert_eq!(lines, ["select 'ä';\n", "select 2;\n"], "{saved:?}");
         }
         assert_eq!(read(b"").expect("is read"), Vec::<String>::new());
         assert_eq!(read(b"a\r\nb").expect("is read"), ["a\r\n", "b"]);
+        let error = read(b"\\echo a\rselect 2;\r").expect_err("the command would take all");
+        assert!(error.to_string().contains("CR alone"), "{error}");
     }
 
     #[test]

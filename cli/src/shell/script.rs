@@ -64,7 +64,7 @@ pub async fn run_lines(
         session.inputs.truncate(inputs);
         let Some(input) = session.inputs.last_mut() else { break };
         let read = input.next(&mut line);
-        let (number, ended_with_cr) = (input.number, input.ended_with_cr);
+        let number = input.number;
         if !read.map_err(|source| ShellError::Input { name: shown.clone(), source })? {
             break;
         }
@@ -73,17 +73,16 @@ pub async fn run_lines(
         }
         success = match std::str::from_utf8(&line) {
             Ok(text) if text.contains('\0') => {
-                session.complain("this line has a zero byte, which no statement can have\n")?;
+                session.complain(
+                    "this line has a zero byte, which no statement can have; if the file is \
+                     UTF-16, save it as UTF-8\n",
+                )?;
                 splitter.take();
                 Success::No
             }
             Ok(text) => {
                 let text = text.strip_suffix('\n').unwrap_or(text);
-                let success = run_line(session, &mut splitter, text).await?;
-                if ended_with_cr {
-                    splitter.line_ended_with_cr();
-                }
-                success
+                run_line(session, &mut splitter, text).await?
             }
             Err(error) => {
                 session.complain(&not_utf8(&line, error))?;

@@ -96,13 +96,6 @@ impl Splitter {
         pieces
     }
 
-    /// The last line ended with a lone CR, which is data if a quote is open.
-    pub fn line_ended_with_cr(&mut self) {
-        if self.state != State::Plain && self.statement.pop().is_some() {
-            self.statement.push('\r');
-        }
-    }
-
     /// Advances the state over the next token and returns its length in bytes.
     fn step(&mut self, rest: &str, c: char) -> usize {
         match &self.state {
