@@ -11,7 +11,6 @@ use quorate_client::encryption::{self, Encryption, Mode, variable};
 use quorate_proto::saslprep::equivalent_for_rfc_client;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::config::{Host, SslMode};
-use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, Error, Socket};
 use tokio_rustls::client::TlsStream;
@@ -83,19 +82,12 @@ impl Server {
         server
     }
 
-    /// Opens a session. A password on whose normalization libpq and the driver disagree is tried
-    /// in libpq's form first; a server may have stored either.
+    /// Opens a session. A password is normalized as libpq does it.
     pub(crate) async fn open(&self) -> Result<Client, Error> {
+        let mut config = self.config.clone();
         if let Some(password) = self.config.get_password().and_then(equivalent_for_rfc_client) {
-            let opened = self.open_with(self.config.clone().password(password)).await;
-            if opened.as_ref().err().and_then(Error::code) != Some(&SqlState::INVALID_PASSWORD) {
-                return opened;
-            }
+            config.password(password);
         }
-        self.open_with(&self.config).await
-    }
-
-    async fn open_with(&self, config: &Config) -> Result<Client, Error> {
         let connector = Connector { encryption: self.encryption.clone(), host: String::new() };
         let (client, connection) = config.connect(connector).await?;
         runtime::spawn(async move {
