@@ -267,9 +267,7 @@ impl Wire {
     }
 
     async fn send_password(&mut self, password: &[u8]) -> io::Result<()> {
-        let mut out = BytesMut::new();
-        frontend::password_message(password, &mut out)?;
-        self.write(&out).await
+        self.send(|out| frontend::password_message(password, out)).await
     }
 
     /// Chooses the SCRAM mechanism; `offered`: whether the server offers channel binding.
@@ -293,16 +291,12 @@ impl Wire {
     ) -> io::Result<()> {
         let as_libpq = equivalent_for_rfc_client(password);
         let mut scram = ScramSha256::new(as_libpq.as_deref().unwrap_or(password), binding);
-        let mut out = BytesMut::new();
-        frontend::sasl_initial_response(mechanism, scram.message(), &mut out)?;
-        self.write(&out).await?;
+        self.send(|out| frontend::sasl_initial_response(mechanism, scram.message(), out)).await?;
         match self.message().await? {
             Message::AuthenticationSaslContinue(body) => scram.update(body.data())?,
             other => return Err(unexpected(other)),
         }
-        let mut out = BytesMut::new();
-        frontend::sasl_response(scram.message(), &mut out)?;
-        self.write(&out).await?;
+        self.send(|out| frontend::sasl_response(scram.message(), out)).await?;
         match self.message().await? {
             Message::AuthenticationSaslFinal(body) => scram.finish(body.data()),
             other => Err(unexpected(other)),
@@ -311,24 +305,12 @@ impl Wire {
 
     /// Sends statements. [`Wire::answer`] returns their responses, ending with `Ready`.
     pub async fn query(&mut self, sql: &str) -> Result<(), ClientError> {
-        let mut out = BytesMut::new();
-        let sent = match frontend::query(sql, &mut out) {
-            Ok(()) => self.write(&out).await,
-            Err(error) => Err(error),
-        };
-        sent.map_err(|error| self.lost(&error))
+        self.send(|out| frontend::query(sql, out)).await.map_err(|error| self.lost(&error))
     }
 
     /// Sends data for COPY.
     pub async fn copy(&mut self, data: &[u8]) -> Result<(), ClientError> {
-        let mut out = BytesMut::new();
-        let sent = match frontend::CopyData::new(data) {
-            Ok(message) => {
-                message.write(&mut out);
-                self.write(&out).await
-            }
-            Err(error) => Err(error),
-        };
+        let sent = self.send(|out| frontend::CopyData::new(data).map(|data| data.write(out))).await;
         sent.map_err(|error| self.lost(&error))
     }
 
@@ -341,12 +323,7 @@ impl Wire {
 
     /// Aborts COPY with a reason; nothing is copied.
     pub async fn give_up_copy(&mut self, why: &str) -> Result<(), ClientError> {
-        let mut out = BytesMut::new();
-        let sent = match frontend::copy_fail(why, &mut out) {
-            Ok(()) => self.write(&out).await,
-            Err(error) => Err(error),
-        };
-        sent.map_err(|error| self.lost(&error))
+        self.send(|out| frontend::copy_fail(why, out)).await.map_err(|error| self.lost(&error))
     }
 
     /// The next answer.
@@ -433,6 +410,16 @@ impl Wire {
             _ => error.to_string(),
         };
         ClientError::Lost { server: self.server(), reason }
+    }
+
+    /// Sends the message that `encode` writes.
+    async fn send(
+        &mut self,
+        encode: impl FnOnce(&mut BytesMut) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut out = BytesMut::new();
+        encode(&mut out)?;
+        self.write(&out).await
     }
 
     async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
