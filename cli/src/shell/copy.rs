@@ -85,10 +85,7 @@ impl Session {
     pub async fn client_copy(&mut self, text: &str) -> Result<Success, ShellError> {
         let copy = match parse(text) {
             Ok(copy) => copy,
-            Err(why) => {
-                self.complain(&format!("{why}\n"))?;
-                return Ok(Success::No);
-            }
+            Err(why) => return self.fail(&why),
         };
         let opened = match &copy.file {
             None => Ok(()),
@@ -97,8 +94,7 @@ impl Session {
             Some(name) => File::create(name).map(|file| self.copy_to = Some(file)),
         };
         if let (Err(error), Some(name)) = (opened, &copy.file) {
-            self.complain(&format!("{name}: {error}\n"))?;
-            return Ok(Success::No);
+            return self.fail(&format!("{name}: {error}"));
         }
         let success = self.run(&copy.sql).await;
         (self.copy_from, self.copy_to) = (None, None);

@@ -94,9 +94,8 @@ pub async fn run_meta(
     if let Some(key) = &session.restricted
         && (name, argument) != ("unrestrict", key)
     {
-        session
-            .complain(&format!("\\{name} is not allowed between \\restrict and \\unrestrict\n"))?;
-        return Ok(Success::No);
+        return session
+            .fail(&format!("\\{name} is not allowed between \\restrict and \\unrestrict"));
     }
     match name {
         "q" | "quit" => return Ok(Success::Quit),
@@ -218,8 +217,7 @@ fn printing(session: &mut Session, name: &str, argument: &str) -> Result<Success
         }
         "pset" => return pset(session, argument),
         _ => {
-            session.complain(&format!("invalid command \\{name}\nTry \\? for help.\n"))?;
-            return Ok(Success::No);
+            return session.fail(&format!("invalid command \\{name}\nTry \\? for help."));
         }
     }
     Ok(Success::Yes)
@@ -245,8 +243,7 @@ fn pset(session: &mut Session, argument: &str) -> Result<Success, ShellError> {
         ("expanded" | "x", _) => return printing(session, "x", value),
         ("tuples_only" | "t", _) => return printing(session, "t", value),
         _ => {
-            session.complain(&format!("\\pset: {argument} is not there; \\? lists what is\n"))?;
-            return Ok(Success::No);
+            return session.fail(&format!("\\pset: {argument} is not there; \\? lists what is"));
         }
     }
     Ok(Success::Yes)
@@ -279,10 +276,7 @@ fn report_failure(
 ) -> Result<Success, ShellError> {
     match done {
         Ok(()) => Ok(Success::Yes),
-        Err(error) => {
-            session.complain(&format!("{name}: {error}\n"))?;
-            Ok(Success::No)
-        }
+        Err(error) => session.fail(&format!("{name}: {error}")),
     }
 }
 
@@ -337,8 +331,7 @@ async fn watch(
             _ => false,
         };
         if !read || !(0.0..=1e6).contains(&seconds) {
-            session.complain(&format!("\\watch: \"{word}\" is no number of seconds\n"))?;
-            return Ok(Success::No);
+            return session.fail(&format!("\\watch: \"{word}\" is no number of seconds"));
         }
     }
     let statement = splitter.take().unwrap_or_else(|| session.last_statement.clone());
@@ -403,8 +396,7 @@ async fn edit(
 /// `\set NAME VALUE` or `-v NAME=VALUE`.
 pub fn set_variable(session: &mut Session, name: &str, value: &str) -> Result<Success, ShellError> {
     if !variables::is_known(name, value) {
-        session.complain(&format!("{name} = {value} is not there: statements run as always\n"))?;
-        return Ok(Success::No);
+        return session.fail(&format!("{name} = {value} is not there: statements run as always"));
     }
     if name == "ON_ERROR_STOP" {
         session.on_error_stop = !matches!(value, "off" | "false" | "no" | "0");

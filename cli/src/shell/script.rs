@@ -21,8 +21,7 @@ pub async fn run_file(session: &mut Session, path: &Path) -> Result<Success, She
         return run_opened(session, Ok(std::io::stdin()), "<stdin>".to_owned()).await;
     }
     if session.scripts.len() >= DEPTH_MAX {
-        session.complain(&format!("{name}: files include each other too deeply\n"))?;
-        return Ok(Success::No);
+        return session.fail(&format!("{name}: files include each other too deeply"));
     }
     run_opened(session, std::fs::File::open(path), name).await
 }
@@ -35,10 +34,7 @@ async fn run_opened(
     let lines = |input| Lines::of_script(Box::new(BufReader::new(input)));
     match opened.and_then(lines) {
         Ok(lines) => run_lines(session, lines, Some(name)).await,
-        Err(error) => {
-            session.complain(&format!("{name}: {error}\n"))?;
-            Ok(Success::No)
-        }
+        Err(error) => session.fail(&format!("{name}: {error}")),
     }
 }
 

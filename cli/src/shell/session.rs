@@ -207,17 +207,13 @@ impl Session {
             }
             Ok(success) => {
                 if self.timing {
-                    self.print_time(start.elapsed())?;
+                    let ms = start.elapsed().as_secs_f64() * 1000.0;
+                    self.print(&format!("Time: {ms:.3} ms\n"))?;
                 }
                 Ok(success)
             }
             Err(other) => Err(other),
         }
-    }
-
-    fn print_time(&mut self, time: Duration) -> Result<(), ShellError> {
-        let ms = time.as_secs_f64() * 1000.0;
-        self.print(&format!("Time: {ms:.3} ms\n"))
     }
 
     async fn run_and_print(&mut self, sql: &str) -> Result<Success, ShellError> {
@@ -228,9 +224,8 @@ impl Session {
         let (mut table, mut copied) = (None::<Table>, false);
         let mut success = Success::Yes;
         loop {
-            let answer = match self.answer_or_interrupt().await? {
-                Some(answer) => answer,
-                None => return Ok(Success::End(CODE_INTERRUPTED)),
+            let Some(answer) = self.answer_or_interrupt().await? else {
+                return Ok(Success::End(CODE_INTERRUPTED));
             };
             match answer {
                 Answer::Columns(columns) => {
@@ -356,8 +351,7 @@ impl Session {
             }
         };
         let Some(row) = rows.pop().filter(|_| rows.is_empty()) else {
-            self.complain("\\gset needs a query that gives one row\n")?;
-            return Ok(Success::No);
+            return self.fail("\\gset needs a query that gives one row");
         };
         for (name, value) in names.into_iter().zip(row) {
             let name = format!("{prefix}{name}");
@@ -388,16 +382,12 @@ impl Session {
     pub async fn change_connection(&mut self, argument: &str) -> Result<Success, ShellError> {
         let target = match self.target.changed(argument) {
             Ok(target) => target.with_default("application_name", APPLICATION),
-            Err(error) => {
-                self.complain(&format!("{error}\n"))?;
-                return Ok(Success::No);
-            }
+            Err(error) => return self.fail(&error.to_string()),
         };
         match Wire::connect(&target).await {
             Ok(wire) => (self.wire, self.target) = (wire, target),
             Err(error) if self.interactive => {
-                self.complain(&format!("{error}\nThe connection before is kept.\n"))?;
-                return Ok(Success::No);
+                return self.fail(&format!("{error}\nThe connection before is kept."));
             }
             // What follows in a script is meant for the other database.
             Err(error) => return Err(error.into()),
