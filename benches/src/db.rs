@@ -183,11 +183,6 @@ impl Conn {
         self.committing.store(false, Ordering::Relaxed);
     }
 
-    /// Whether an answer to COMMIT is outstanding.
-    pub fn is_committing(&self) -> bool {
-        self.committing.load(Ordering::Relaxed)
-    }
-
     /// Statements sent so far, BEGIN and COMMIT included.
     pub fn statement_count(&self) -> u64 {
         self.statements.load(Ordering::Relaxed)
@@ -210,8 +205,8 @@ impl Conn {
             TxError::Missing(_) => return Verdict::Failed,
             TxError::Db(error) => error,
         };
-        let code = error.code().map(|code| code.code().to_owned());
-        verdict_of(code.as_deref(), self.is_committing(), self.is_closed())
+        let code = error.code().map(|code| code.code());
+        verdict_of(code, self.committing.load(Ordering::Relaxed), self.is_closed())
     }
 
     fn count(&self) {

@@ -81,10 +81,6 @@ impl Workload for Kv {
     type Terminal = ();
     type Input = Input;
 
-    fn name(&self) -> &'static str {
-        "key-value"
-    }
-
     fn kinds(&self) -> &'static [Kind] {
         if self.read_percent == 0 { &KINDS_UPDATE } else { &KINDS }
     }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// Latencies in milliseconds.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
 pub struct Latency {
     /// Half of the transactions took no longer.
     pub p50_ms: f64,
@@ -226,16 +226,8 @@ impl RunReport {
 impl KindReport {
     fn new(name: &'static str, stats: &KindStats) -> Self {
         let at = |quantile: f64| stats.latency_us.value_at_quantile(quantile) as f64 / 1000.0;
-        let latency = if stats.latency_us.is_empty() {
-            Latency::default()
-        } else {
-            Latency {
-                p50_ms: at(0.5),
-                p95_ms: at(0.95),
-                p99_ms: at(0.99),
-                max_ms: stats.latency_us.max() as f64 / 1000.0,
-            }
-        };
+        let max_ms = stats.latency_us.max() as f64 / 1000.0;
+        let latency = Latency { p50_ms: at(0.5), p95_ms: at(0.95), p99_ms: at(0.99), max_ms };
         Self {
             name,
             committed: stats.committed,

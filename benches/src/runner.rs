@@ -75,8 +75,6 @@ pub trait Workload: Send + Sync + 'static {
     /// One transaction's input, kept for repeating it.
     type Input: Send + Sync;
 
-    /// The name of the benchmark.
-    fn name(&self) -> &'static str;
     /// The kinds of transactions; the first is the primary one, whose timeline is kept.
     fn kinds(&self) -> &'static [Kind];
     /// The server that a terminal connects to first, modulo their number.

@@ -77,10 +77,6 @@ impl Workload for Tpcb {
     type Terminal = ();
     type Input = Input;
 
-    fn name(&self) -> &'static str {
-        "pgbench-like"
-    }
-
     fn kinds(&self) -> &'static [Kind] {
         &KINDS
     }

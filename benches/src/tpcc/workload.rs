@@ -97,10 +97,6 @@ impl Workload for Tpcc {
     type Terminal = Terminal;
     type Input = Input;
 
-    fn name(&self) -> &'static str {
-        "TPC-C"
-    }
-
     fn kinds(&self) -> &'static [Kind] {
         &KINDS
     }
