@@ -145,10 +145,12 @@ pub struct CertArgs {
 }
 
 /// `quorate start`
-#[derive(Debug, Clone, Args, Default)]
+#[derive(Debug, Clone, Args, Default, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct StartArgs {
     /// TOML file with the settings below, named as the flags with `_` for `-`
     #[arg(long, env = "QUORATE_CONFIG")]
+    #[serde(skip)]
     pub config: Option<PathBuf>,
     /// Directory of the node's data; created if missing
     #[arg(long, env = "QUORATE_DATA_DIR")]
@@ -213,6 +215,7 @@ pub struct StartArgs {
     pub locality: Option<String>,
     /// Replace the replicas of a node that has not responded for this long [default: 5m]
     #[arg(long, env = "QUORATE_REPLACE_AFTER", value_name = "TIME", value_parser = parse_duration)]
+    #[serde(deserialize_with = "crate::config::time_in_file")]
     pub replace_after: Option<Duration>,
     /// Replicas of each range [default: 3]
     #[arg(long, env = "QUORATE_REPLICAS")]
@@ -220,23 +223,28 @@ pub struct StartArgs {
     /// Disk space kept free for the log, flushes and deletes. Sizes are bytes, or have a unit as
     /// in 64MB [default: the larger of 1 GiB and 5 % of the disk]
     #[arg(long, env = "QUORATE_DISK_RESERVE", value_name = "SIZE", value_parser = parse_size)]
+    #[serde(deserialize_with = "crate::sizes::in_file")]
     pub disk_reserve: Option<u64>,
     /// Bytes of memory for cached rows, blocks and columns [default: a sixteenth of the machine's
     /// memory, from 64 MiB to 4 GiB]
     #[arg(long, env = "QUORATE_CACHE_BYTES", value_name = "SIZE", value_parser = parse_size)]
+    #[serde(deserialize_with = "crate::sizes::in_file")]
     pub cache_bytes: Option<u64>,
     /// Bytes of memory that all statements together may use for joins, sorts and groups; beyond it
     /// the largest fails with 53200 [default: a quarter of the machine's memory, at least 256 MiB]
     #[arg(long, env = "QUORATE_SQL_MEMORY_BYTES", value_name = "SIZE", value_parser = parse_size)]
+    #[serde(deserialize_with = "crate::sizes::in_file")]
     pub sql_memory_bytes: Option<u64>,
     /// Bytes of that memory that one query may use [default: all of it]
     #[arg(long, env = "QUORATE_QUERY_MEMORY_BYTES", value_name = "SIZE", value_parser = parse_size)]
+    #[serde(deserialize_with = "crate::sizes::in_file")]
     pub query_memory_bytes: Option<u64>,
     /// Seconds for which old versions stay readable [default: 600]
     #[arg(long, env = "QUORATE_GC_WINDOW_S")]
     pub gc_window_s: Option<u64>,
     /// Bytes at which a range is split [default: 268435456, that is 256 MiB]
     #[arg(long, env = "QUORATE_RANGE_BYTES_MAX", value_name = "SIZE", value_parser = parse_size)]
+    #[serde(deserialize_with = "crate::sizes::in_file")]
     pub range_bytes_max: Option<u64>,
     /// Client requests per second above which a range is split [default: 10000]
     #[arg(long, env = "QUORATE_RANGE_REQUESTS_MAX")]
@@ -246,11 +254,18 @@ pub struct StartArgs {
     /// value]
     #[arg(long, env = "QUORATE_MAX_CLOCK_OFFSET", value_name = "TIME",
           value_parser = parse_duration)]
+    #[serde(deserialize_with = "crate::config::time_in_file")]
     pub max_clock_offset: Option<Duration>,
     /// Keep the cluster from taking a newer storage format, so that this release can be taken back
     /// [default: the newest that all nodes know]
     #[arg(long, env = "QUORATE_MAX_FORMAT", value_name = "FORMAT")]
     pub max_format: Option<u32>,
+    /// The settings file's value for the global flag `--log`.
+    #[arg(skip)]
+    pub log: Option<String>,
+    /// The settings file's value for the global flag `--log-format`.
+    #[arg(skip)]
+    pub log_format: Option<LogFormat>,
 }
 
 /// `quorate init`

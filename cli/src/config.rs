@@ -7,7 +7,7 @@ use quorate_benches::args::parse_duration;
 use quorate_proto::{Locality, NoLocality};
 use quorate_shard::node::config::{RANGE_REQUESTS_MAX_DEFAULT, REPLACE_AFTER_DEFAULT};
 use quorate_txn::config::check_max_clock_offset;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::args::StartArgs;
 use crate::logging::LogFormat;
@@ -128,61 +128,11 @@ pub enum ConfigError {
     },
 }
 
-/// The settings file.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct File {
-    data_dir: Option<PathBuf>,
-    sql_addr: Option<String>,
-    rpc_addr: Option<String>,
-    http_addr: Option<String>,
-    console: Option<ConsoleAudience>,
-    advertise_sql_addr: Option<String>,
-    advertise_rpc_addr: Option<String>,
-    #[serde(default)]
-    bootstrap: bool,
-    certs_dir: Option<PathBuf>,
-    #[serde(default)]
-    still_open: bool,
-    #[serde(default)]
-    insecure: bool,
-    password_file: Option<PathBuf>,
-    audit_log: Option<PathBuf>,
-    otlp_endpoint: Option<String>,
-    trace_sample: Option<f64>,
-    #[serde(default)]
-    join: Vec<String>,
-    locality: Option<String>,
-    replace_after: Option<String>,
-    replicas: Option<u32>,
-    #[serde(default, deserialize_with = "crate::sizes::in_file")]
-    disk_reserve: Option<u64>,
-    #[serde(default, deserialize_with = "crate::sizes::in_file")]
-    cache_bytes: Option<u64>,
-    #[serde(default, deserialize_with = "crate::sizes::in_file")]
-    sql_memory_bytes: Option<u64>,
-    #[serde(default, deserialize_with = "crate::sizes::in_file")]
-    query_memory_bytes: Option<u64>,
-    gc_window_s: Option<u64>,
-    #[serde(default, deserialize_with = "crate::sizes::in_file")]
-    range_bytes_max: Option<u64>,
-    range_requests_max: Option<u64>,
-    max_clock_offset: Option<String>,
-    max_format: Option<u32>,
-    log: Option<String>,
-    log_format: Option<LogFormat>,
+/// Reads a time of the settings file, which is written as in a flag.
+pub fn time_in_file<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Duration>, D::Error> {
+    parse_duration(&String::deserialize(value)?).map(Some).map_err(serde::de::Error::custom)
 }
 
-/// A time written as in the flag of this name.
-fn time(name: &'static str, text: Option<&str>) -> Result<Option<Duration>, ConfigError> {
-    let parsed = text.map(parse_duration).transpose();
-    parsed.map_err(|why| ConfigError::Invalid { name, why })
-}
-
-/// The name of the flag.
-const MAX_CLOCK_OFFSET: &str = "max-clock-offset";
-/// The name of the flag.
-const REPLACE_AFTER: &str = "replace-after";
 /// A restarted node is back within this time.
 const REPLACE_AFTER_MIN: Duration = Duration::from_secs(10);
 /// Least load at which a range may be split.
@@ -205,26 +155,17 @@ impl StartConfig {
     /// # Errors
     /// [`ConfigError`], worded for the operator.
     pub fn settle(args: StartArgs) -> Result<Self, ConfigError> {
-        let file = match &args.config {
-            Some(path) => read(path)?,
-            None => File::default(),
-        };
-        let in_file = time(MAX_CLOCK_OFFSET, file.max_clock_offset.as_deref())?;
-        let max_clock_offset = args.max_clock_offset.or(in_file);
-        let replace_after = time(REPLACE_AFTER, file.replace_after.as_deref())?;
+        let file = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
         let locality = args.locality.or(file.locality).unwrap_or_default().parse();
-        let or = |flag: Option<String>, file: Option<String>| flag.or(file);
         let join = if args.join.is_empty() { file.join } else { args.join };
         let config = Self {
             data_dir: args.data_dir.or(file.data_dir).ok_or(ConfigError::Missing("data-dir"))?,
-            sql_addr: or(args.sql_addr, file.sql_addr)
-                .unwrap_or_else(|| SQL_ADDR_DEFAULT.to_string()),
-            rpc_addr: or(args.rpc_addr, file.rpc_addr)
-                .unwrap_or_else(|| RPC_ADDR_DEFAULT.to_string()),
-            http_addr: or(args.http_addr, file.http_addr),
+            sql_addr: args.sql_addr.or(file.sql_addr).unwrap_or_else(|| SQL_ADDR_DEFAULT.into()),
+            rpc_addr: args.rpc_addr.or(file.rpc_addr).unwrap_or_else(|| RPC_ADDR_DEFAULT.into()),
+            http_addr: args.http_addr.or(file.http_addr),
             console: args.console.or(file.console),
-            advertise_sql_addr: or(args.advertise_sql_addr, file.advertise_sql_addr),
-            advertise_rpc_addr: or(args.advertise_rpc_addr, file.advertise_rpc_addr),
+            advertise_sql_addr: args.advertise_sql_addr.or(file.advertise_sql_addr),
+            advertise_rpc_addr: args.advertise_rpc_addr.or(file.advertise_rpc_addr),
             bootstrap: args.bootstrap || (file.bootstrap && join.is_empty()),
             certs_dir: args.certs_dir.or(file.certs_dir),
             still_open: args.still_open || file.still_open,
@@ -240,7 +181,10 @@ impl StartConfig {
                 name: "locality",
                 why: why.to_string(),
             })?,
-            replace_after: args.replace_after.or(replace_after).unwrap_or(REPLACE_AFTER_DEFAULT),
+            replace_after: args
+                .replace_after
+                .or(file.replace_after)
+                .unwrap_or(REPLACE_AFTER_DEFAULT),
             replicas: args.replicas.or(file.replicas).unwrap_or(3) as usize,
             disk_reserve: args.disk_reserve.or(file.disk_reserve),
             cache_bytes: cache_bytes(args.cache_bytes.or(file.cache_bytes)),
@@ -259,7 +203,7 @@ impl StartConfig {
                 .range_requests_max
                 .or(file.range_requests_max)
                 .unwrap_or(RANGE_REQUESTS_MAX_DEFAULT),
-            max_clock_offset,
+            max_clock_offset: args.max_clock_offset.or(file.max_clock_offset),
             max_format: args.max_format.or(file.max_format),
             log: (file.log, file.log_format),
         };
@@ -302,7 +246,7 @@ impl StartConfig {
             return invalid("replicas", "1, 3, 5 or 7");
         }
         if self.replace_after < REPLACE_AFTER_MIN {
-            return invalid(REPLACE_AFTER, "at least 10s");
+            return invalid("replace-after", "at least 10s");
         }
         if self.cache_bytes < CACHE_BYTES_MIN {
             return invalid("cache-bytes", "at least 8388608");
@@ -326,14 +270,9 @@ impl StartConfig {
         if self.max_format.is_some_and(quorate_proto::must_rise) {
             return invalid("max-format", &format!("at least {}", quorate_proto::MIXED_FORMAT_MIN));
         }
-        check_clock_offset(self.max_clock_offset)
+        let checked = self.max_clock_offset.map_or(Ok(()), check_max_clock_offset);
+        checked.or_else(|why| invalid("max-clock-offset", &why))
     }
-}
-
-/// Refuses a `max_clock_offset` that no cluster may have.
-fn check_clock_offset(given: Option<Duration>) -> Result<(), ConfigError> {
-    let checked = given.map_or(Ok(()), check_max_clock_offset);
-    checked.map_err(|why| ConfigError::Invalid { name: MAX_CLOCK_OFFSET, why })
 }
 
 fn traces(endpoint: Option<String>, sample: f64) -> Result<Option<TraceConfig>, ConfigError> {
@@ -367,7 +306,7 @@ pub fn sql_memory_bytes(given: Option<u64>) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-fn read(path: &Path) -> Result<File, ConfigError> {
+fn read(path: &Path) -> Result<StartArgs, ConfigError> {
     let text = std::fs::read_to_string(path)
         .map_err(|why| ConfigError::Unreadable { path: path.to_path_buf(), why })?;
     toml::from_str(&text)
@@ -420,7 +359,7 @@ mod tests {
             assert!(said.contains("max-clock-offset: ") && said.contains("500ms"), "{said}");
         }
         let said = settle(None, "max_clock_offset = \"soon\"").unwrap_err().to_string();
-        assert!(said.contains("max-clock-offset: not a time"), "{said}");
+        assert!(said.contains("max_clock_offset") && said.contains("not a time"), "{said}");
     }
 
     #[test]
