@@ -22,6 +22,7 @@ use quorate_types::names::PUBLIC;
 use crate::collations::CollationOp;
 use crate::extensions::{ExtensionOp, uses};
 use crate::listed::{ListedAction, ListedOp};
+use crate::messages::{has_dependents, note_cascade};
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOp;
@@ -374,27 +375,14 @@ impl DdlOp {
         search.queries(change);
         search.row_filters(change)?;
         search.parts(change)?;
-        let lines = |line: &dyn Fn(&str, String) -> String| {
-            let all = search.found.iter().map(|(what, on)| line(what, before.described(*on)));
-            all.collect::<Vec<_>>().join("\n")
-        };
-        let dropped = lines(&|what, _| format!("drop cascades to {what}"));
-        let notice = |message| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
-        match search.found.as_slice() {
-            [] => {}
-            [(_, needed), ..] if !cascades => {
-                let what = before.described(*needed);
-                let message = format!("cannot drop {what} because other objects depend on it");
-                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_detail(lines(&|what, on| format!("{what} depends on {on}")))
-                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-            }
-            [_] => change.notices.push(notice(dropped)),
-            several => {
-                let message = format!("drop cascades to {} other objects", several.len());
-                change.notices.push(notice(message).with_detail(dropped));
-            }
+        if let Some((_, needed)) = search.found.first().filter(|_| !cascades) {
+            let lines = search.found.iter();
+            let lines =
+                lines.map(|(what, on)| format!("{what} depends on {}", before.described(*on)));
+            let error = has_dependents(&before.described(*needed), &[]);
+            return Err(error.with_detail(Vec::from_iter(lines).join("\n")));
         }
+        note_cascade(change, &Vec::from_iter(search.found.into_iter().map(|(what, _)| what)));
         Ok(())
     }
 }

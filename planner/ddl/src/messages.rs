@@ -15,16 +15,73 @@ pub(crate) fn shortened(name: &QualifiedName) -> QualifiedName {
     name.with_local(cut_name(name.local()))
 }
 
+/// Sends the client a notice.
+pub(crate) fn note(change: &mut CatalogChange, message: String) {
+    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+}
+
+/// Returns the error about a missing object, or with `IF EXISTS` sends it as a notice.
+pub(crate) fn skip_if(
+    if_exists: bool,
+    missing: SqlError,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if !if_exists {
+        return Err(missing);
+    }
+    note(change, format!("{}, skipping", missing.message));
+    Ok(())
+}
+
+/// `2BP01` for a drop without `CASCADE`.
+pub(crate) fn has_dependents(what: &str, dependents: &[String]) -> SqlError {
+    let message = format!("cannot drop {what} because other objects depend on it");
+    let lines = dependents.iter().map(|one| format!("{one} depends on {what}"));
+    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_detail(Vec::from_iter(lines).join("\n"))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
+}
+
+/// Tells the client what `CASCADE` drops.
+pub(crate) fn note_cascade(change: &mut CatalogChange, dropped: &[String]) {
+    let lines = Vec::from_iter(dropped.iter().map(|one| format!("drop cascades to {one}")));
+    if lines.len() < 2 {
+        return lines.into_iter().for_each(|line| note(change, line));
+    }
+    let message = format!("drop cascades to {} other objects", lines.len());
+    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
+    change.notices.push(notice.with_detail(lines.join("\n")));
+}
+
+pub(crate) fn no_schema(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
+}
+
+pub(crate) fn no_column(name: &str, relation: &QualifiedName) -> SqlError {
+    let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
+    SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+}
+
+pub(crate) fn relation_exists(name: &QualifiedName) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"))
+}
+
+pub(crate) fn constraint_exists(name: &str, table: &QualifiedName) -> SqlError {
+    let message = format!("constraint \"{name}\" for relation \"{table}\" already exists");
+    SqlError::new(SqlState::DUPLICATE_OBJECT, message)
+}
+
 pub(crate) fn exists(
     name: &QualifiedName,
     allowed: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let error = |message| SqlError::new(SqlState::DUPLICATE_TABLE, message);
+    let mut error = relation_exists(name);
     if !allowed {
-        return Err(error(format!("relation \"{name}\" already exists")));
+        return Err(error);
     }
-    change.notices.push(error(format!("relation \"{name}\" already exists, skipping")));
+    error.message.push_str(", skipping");
+    change.notices.push(error);
     Ok(())
 }
 
@@ -44,11 +101,7 @@ pub(crate) fn missing(
         "relation" => SqlError::undefined_relation(name).message.clone(),
         _ => format!("{kind} \"{name}\" does not exist"),
     };
-    if !allowed {
-        return Err(SqlError::new(state, message));
-    }
-    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping"));
-    Ok(())
+    skip_if(allowed, SqlError::new(state, message), change)
 }
 
 /// `55006` for a table that another statement alters.
@@ -66,10 +119,8 @@ pub(crate) fn not_on_relation(kind: &str, name: &str, relation: &QualifiedName) 
 
 /// The place of a column that a statement names.
 pub(crate) fn expect_column(table: &TableDef, name: &str) -> SqlResult<usize> {
-    table.columns.iter().position(|c| !c.hidden && c.name == name).ok_or_else(|| {
-        let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-    })
+    let place = table.columns.iter().position(|c| !c.hidden && c.name == name);
+    place.ok_or_else(|| no_column(name, &table.name))
 }
 
 pub(crate) fn no_inherit(table: &QualifiedName) -> SqlError {

@@ -10,6 +10,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::{CollationOp, NewCollation};
+use crate::messages::note;
 use crate::types::change::{ColumnBasis, drop_each};
 
 impl CollationOp {
@@ -110,8 +111,7 @@ fn drop(
     match catalog.collation_named(name) {
         Some(def) => ColumnBasis::Collation(def).drop(catalog, cascade, change),
         None if if_exists => {
-            let message = format!("collation \"{name}\" does not exist, skipping");
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("collation \"{name}\" does not exist, skipping"));
             Ok(())
         }
         None => Err(missing(name)),

@@ -11,6 +11,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::Commented;
+use crate::messages::{no_column, note};
 use crate::subjects::Subjects;
 
 pub(crate) fn comment(
@@ -35,10 +36,7 @@ pub(crate) fn comment(
         Commented::Column(name, column) => {
             let mut table = TableDef::clone(subjects.get(name).expect_table(catalog)?);
             let found = table.columns.iter_mut().find(|c| !c.hidden && c.name == *column);
-            let found = found.ok_or_else(|| {
-                let message = format!("column \"{column}\" of relation \"{name}\" does not exist");
-                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-            })?;
+            let found = found.ok_or_else(|| no_column(column, name))?;
             found.comment = text;
             table
         }
@@ -95,8 +93,7 @@ pub(crate) fn comment(
 }
 
 fn not_kept(kind: &str, change: &mut CatalogChange) -> SqlResult<()> {
-    let message = format!("comments on a {kind} are not kept");
-    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    note(change, format!("comments on a {kind} are not kept"));
     Ok(())
 }
 

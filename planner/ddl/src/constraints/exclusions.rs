@@ -4,12 +4,12 @@ use quorate_catalog::expressions::columns_of;
 use quorate_catalog::indexes::{Exclusion, Operator};
 use quorate_catalog::names::generated::{free_name, taken};
 use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, IndexId, IndexState, TableDef};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::{PgType, Simple};
 
 use super::NewExclusion;
 use crate::indexes::change::{column, compute, parts_of};
-use crate::messages::short_name;
+use crate::messages::{relation_exists, short_name};
 
 impl NewExclusion {
     /// Adds the constraint to a table, with an index that has yet to be built.
@@ -24,8 +24,7 @@ impl NewExclusion {
             None => free_name(catalog, table, &new.names(), "excl"),
         };
         if taken(catalog, table, &name) {
-            let message = format!("relation \"{}\" already exists", name.local());
-            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+            return Err(relation_exists(&name));
         }
         let mut parts: Vec<_> = self.operators.iter().copied().zip(0..).collect();
         parts.sort_unstable();

@@ -11,7 +11,7 @@ use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, Link, ObjectId, 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
-use crate::messages::short_name;
+use crate::messages::{has_dependents, note, short_name};
 use crate::partitions;
 
 /// A foreign key of a `CREATE` or `ALTER TABLE`.
@@ -224,15 +224,10 @@ pub(crate) fn before_drop(
             continue;
         }
         if !cascade {
-            let message = format!("cannot drop table {name} because other objects depend on it");
-            let detail = uses.iter().map(|one| format!("{one} depends on table {name}"));
-            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                .with_detail(detail.collect::<Vec<_>>().join("\n"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            return Err(has_dependents(&format!("table {name}"), &uses));
         }
         for one in uses {
-            let message = format!("drop cascades to {one}");
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("drop cascades to {one}"));
         }
     }
     if !cascade {
@@ -279,8 +274,7 @@ pub fn truncated(
                         child.name
                     )));
             }
-            let message = format!("truncate cascades to table \"{}\"", child.name);
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("truncate cascades to table \"{}\"", child.name));
             let inner = catalog.with_partitions(child).into_iter().map(|table| table.name.clone());
             let new: Vec<QualifiedName> = inner.filter(|name| !all.contains(name)).collect();
             all.extend(new);
@@ -298,11 +292,7 @@ pub(crate) fn refuse_if_referred(
 ) -> SqlResult<()> {
     let found = referring(catalog, table.id).find(|(_, key)| uses(key));
     let Some((child, key)) = found else { return Ok(()) };
-    let message = format!("cannot drop {what} because other objects depend on it");
-    let detail = format!("constraint {} on table {} depends on {what}", key.name, child.name);
-    Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-        .with_detail(detail)
-        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."))
+    Err(has_dependents(what, &[format!("constraint {} on table {}", key.name, child.name)]))
 }
 
 /// Schedules the check of a table's rows against a key whose parent has lost a partition.

@@ -4,7 +4,7 @@ use quorate_catalog::names::generated::taken;
 use quorate_catalog::{CatalogSnapshot, IndexColumn, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use crate::messages::short_name;
+use crate::messages::{relation_exists, short_name};
 
 /// The constraint that an index becomes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -74,8 +74,7 @@ impl UseIndex {
         let name = short_name(self.name.as_ref().unwrap_or(&self.index));
         let name = table.name.with_local(&name);
         if name.local() != self.index && taken(catalog, table, &name) {
-            let message = format!("relation \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+            return Err(relation_exists(&name));
         }
         let index = &mut table.indexes[at];
         index.name = name;

@@ -11,6 +11,7 @@ use quorate_types::names::{PUBLIC, SchemaName};
 
 use super::DatabaseOp;
 use super::locale::agree;
+use crate::messages::skip_if;
 use crate::{listed, schemas};
 
 pub(super) fn exists(name: &str) -> SqlError {
@@ -53,12 +54,7 @@ impl DatabaseOp {
             }
             Self::Drop { name, if_exists } => {
                 if whole.databases().all(|known| known != name) {
-                    if !if_exists {
-                        return Err(missing(name));
-                    }
-                    let message = format!("{}, skipping", missing(name).message);
-                    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-                    return Ok(());
+                    return skip_if(*if_exists, missing(name), change);
                 }
                 let all = whole.kept_schemas().map(|def| def.name.clone());
                 let names =

@@ -16,6 +16,7 @@ use super::members::check_room;
 use super::{ExtensionOp, NewExtension, uses};
 use crate::bind::Build;
 use crate::listed::change::{put, remove};
+use crate::messages::no_schema;
 
 fn missing(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))
@@ -27,10 +28,7 @@ fn notice(message: String) -> SqlError {
 
 fn home(catalog: &CatalogSnapshot, schema: &str) -> SqlResult<Home> {
     match (schema, catalog.schema(schema)) {
-        _ if !catalog.has_schema(schema) => {
-            let message = format!("schema \"{schema}\" does not exist");
-            Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message))
-        }
+        _ if !catalog.has_schema(schema) => Err(no_schema(schema)),
         (PUBLIC, _) => Ok(Home::Public),
         (PG_CATALOG, _) => Ok(Home::Catalog),
         (_, Some(def)) if !is_temporary(schema) => Ok(Home::Schema(def.id)),

@@ -5,9 +5,10 @@ use quorate_catalog::roles::BuiltIn;
 use quorate_catalog::routines::RoutineKind;
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::{CatalogChange, CatalogSnapshot};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 
 use super::Objects;
+use crate::messages::note;
 use crate::routines::change::built_in_notice;
 
 /// The built-in objects among those of a statement.
@@ -81,8 +82,7 @@ pub(super) fn check_revocable(object: &BuiltIn) -> SqlResult<()> {
 fn language(name: &str, change: &mut CatalogChange) -> SqlResult<Option<BuiltIn>> {
     let found = PG_LANGUAGE.named(name).next().filter(|row| row.is("lanpltrusted"));
     if found.is_none() {
-        let message = format!("no role can use language \"{name}\", skipping");
-        change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        note(change, format!("no role can use language \"{name}\", skipping"));
     }
     Ok(found.map(BuiltIn::language))
 }

@@ -18,6 +18,7 @@ use super::defaults::Alteration;
 use super::owned::drop_owned;
 use super::{AccessOp, Issuer, Objects, built_in, defaults, public};
 use crate::listed::change::check_new_owner;
+use crate::messages::skip_if;
 
 impl AccessOp {
     pub(crate) fn apply(
@@ -34,8 +35,7 @@ impl AccessOp {
                 for role in roles {
                     match role.as_ref().map(|name| access.expect_role(name)).transpose() {
                         Ok(role) => to.push(role.map(|role| role.id)),
-                        Err(missing) if issuer.skips_missing => skipped(&missing, change),
-                        Err(missing) => return Err(missing),
+                        Err(missing) => skip_if(issuer.skips_missing, missing, change)?,
                     }
                 }
                 if to.is_empty() { Ok(()) } else { self.grant(catalog, &to, change) }
@@ -47,23 +47,15 @@ impl AccessOp {
                         None => return Ok(()),
                     },
                     (_, Ok(on)) => on,
-                    (_, Err(missing)) if *if_exists => {
-                        skipped(&missing, change);
-                        return Ok(());
-                    }
-                    (_, Err(missing)) => return Err(missing),
+                    (_, Err(missing)) => return skip_if(*if_exists, missing, change),
                 };
                 let owner = match access.expect_role(to) {
                     Ok(role) => role.id,
-                    Err(missing) if issuer.skips_missing => {
-                        if needs_owner(catalog, on, to) {
-                            let hint = "The object acts with its owner's rights. Create the role.";
-                            return Err(missing.with_hint(hint));
-                        }
-                        skipped(&missing, change);
-                        return Ok(());
+                    Err(missing) if issuer.skips_missing && needs_owner(catalog, on, to) => {
+                        let hint = "The object acts with its owner's rights. Create the role.";
+                        return Err(missing.with_hint(hint));
                     }
-                    Err(missing) => return Err(missing),
+                    Err(missing) => return skip_if(issuer.skips_missing, missing, change),
                 };
                 let is_of_table = |def: &&SequenceDef| {
                     def.owner.is_some_and(|(table, _)| On::Object(table) == on)
@@ -244,11 +236,6 @@ fn needs_owner(catalog: &CatalogSnapshot, on: On, missing: &str) -> bool {
     // That role is PostgreSQL's first superuser.
     missing != "postgres"
         && (is_definer || is_query && catalog.access().roles().any(|role| is_of_user(role.id)))
-}
-
-fn skipped(missing: &SqlError, change: &mut CatalogChange) {
-    let message = format!("{}, skipping", missing.message);
-    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
 }
 
 /// In whose name a role grants: the owner's if it has the owner's rights, else that of the role it

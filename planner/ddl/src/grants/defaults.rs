@@ -8,6 +8,8 @@ use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
+use crate::messages::no_schema;
+
 /// What one statement grants or revokes.
 pub(super) struct Alteration {
     pub sort: Sort,
@@ -42,10 +44,7 @@ impl Alteration {
             let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
         }
-        let scope = |name: &String| {
-            let message = format!("schema \"{name}\" does not exist");
-            catalog.scope_of(name).ok_or(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message))
-        };
+        let scope = |name: &String| catalog.scope_of(name).ok_or_else(|| no_schema(name));
         let mut scopes: Vec<Scope> = schemas.iter().map(scope).collect::<SqlResult<_>>()?;
         scopes.extend(schemas.is_empty().then_some(Scope::Database));
         let mut row = catalog.access().row_of(catalog.database());

@@ -21,6 +21,7 @@ use super::change::{give, is_in_reach};
 use crate::apply::unused_ids;
 use crate::collations::CollationOp;
 use crate::extensions::ExtensionOp;
+use crate::messages::note;
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOp;
@@ -187,8 +188,7 @@ impl Removal<'_> {
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         for what in dependents {
-            let message = format!("drop cascades to {what}");
-            self.change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(self.change, format!("drop cascades to {what}"));
         }
         Ok(())
     }

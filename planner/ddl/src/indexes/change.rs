@@ -18,7 +18,7 @@ use quorate_types::names::QualifiedName;
 
 use super::{IndexOp, NewExpression, NewIndex, NewPart, PartOf, rebuilds};
 use crate::constraints::{NewKey, foreign_keys};
-use crate::messages::{exists, missing, short_name};
+use crate::messages::{constraint_exists, exists, missing, relation_exists, short_name};
 use crate::partitions;
 use crate::subjects::{Subject, Subjects};
 
@@ -172,9 +172,7 @@ impl NewIndex {
         let noted = Noted { sql: sql.to_owned(), columns: columns.collect::<SqlResult<_>>()? };
         let name = &index.name;
         let message = format!("index \"{name}\" is recorded but not built, so no query uses it");
-        let hint = "Indexes on ranges, hstore and ltree, on a vector with dimensions, and those of \
-                    brin and spgist, are built once all nodes are upgraded. REINDEX builds one \
-                    that was recorded earlier.";
+        let hint = "The manual lists the indexes that are built. A vector needs dimensions.";
         change
             .notices
             .push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_hint(hint));
@@ -293,19 +291,13 @@ pub(crate) fn add_constraint(
         Some(name) => {
             let name = table.name.with_local(&short_name(name));
             if taken(catalog, table, &name) {
-                return Err(SqlError::new(
-                    SqlState::DUPLICATE_TABLE,
-                    format!("relation \"{name}\" already exists"),
-                ));
+                return Err(relation_exists(&name));
             }
             let local = name.local();
             if table.checks.iter().any(|check| check.name == local)
                 || table.foreign_keys.iter().any(|key| key.name == local)
             {
-                let of = table.name.local();
-                let message =
-                    format!("constraint \"{local}\" for relation \"{of}\" already exists");
-                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                return Err(constraint_exists(local, &table.name));
             }
             name
         }

@@ -11,6 +11,7 @@ use quorate_types::names::QualifiedName;
 
 use super::rebuilds::replaced;
 use super::{IndexOp, NewIndex};
+use crate::messages::no_schema;
 use crate::statement::DdlOp;
 use crate::syntax::from_tree;
 
@@ -37,10 +38,7 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
             catalog.with_partitions(table)
         }
         Reindex::Table(name) => catalog.with_partitions(catalog.expect_table(name)?),
-        Reindex::Schema(name) if !catalog.has_schema(name) => {
-            let message = format!("schema \"{name}\" does not exist");
-            return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
-        }
+        Reindex::Schema(name) if !catalog.has_schema(name) => return Err(no_schema(name)),
         Reindex::Schema(name) => {
             catalog.tables().filter(|table| table.name.schema() == name).cloned().collect()
         }

@@ -10,7 +10,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::mismatch;
-use crate::messages::under_way;
+use crate::messages::{has_dependents, note, under_way};
 use crate::tables::Inheritable;
 
 fn wrong<T>(message: impl Into<String>) -> SqlResult<T> {
@@ -160,13 +160,9 @@ pub(crate) fn dropped_with<'c>(
         for child in catalog.children(parent.id).filter(|child| seen.insert(child.id)) {
             let [what, dependent] = [parent.id, child.id].map(|id| catalog.described(id));
             if !cascades {
-                let message = format!("cannot drop {what} because other objects depend on it");
-                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_detail(format!("{dependent} depends on {what}"))
-                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+                return Err(has_dependents(&what, &[dependent]));
             }
-            let message = format!("drop cascades to {dependent}");
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("drop cascades to {dependent}"));
             all.push(child);
         }
         at += 1;

@@ -13,6 +13,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::change::{depended_on, put};
+use crate::messages::{no_column, no_schema, note};
 
 /// What a statement does with a publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -61,11 +62,7 @@ fn publishable<'c>(catalog: &'c CatalogSnapshot, name: &QualifiedName) -> SqlRes
 }
 
 fn column_of<'t>(table: &'t TableDef, name: &str) -> SqlResult<&'t ColumnDef> {
-    table.column_named(name).ok_or_else(|| {
-        let table = table.name.local();
-        let message = format!("column \"{name}\" of relation \"{table}\" does not exist");
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-    })
+    table.column_named(name).ok_or_else(|| no_column(name, &table.name))
 }
 
 fn column_list(table: &TableDef, names: &[String]) -> SqlResult<Vec<ColumnId>> {
@@ -94,7 +91,7 @@ fn home(catalog: &CatalogSnapshot, schema: &str) -> SqlResult<Home> {
             let message = format!("cannot add schema \"{schema}\" to publication");
             error(SqlState::INVALID_PARAMETER_VALUE, message)
         }
-        _ => error(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
+        _ => Err(no_schema(schema)),
     }
 }
 
@@ -340,8 +337,7 @@ pub(crate) fn follow(
             if !cascade {
                 return Err(depended_on(&column, &dependent));
             }
-            let message = format!("drop cascades to {dependent}");
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("drop cascades to {dependent}"));
         }
         // A publication that stays as it is must not become a dependency of the change.
         if def != *known {

@@ -17,6 +17,7 @@ use quorate_types::names::QualifiedName;
 
 use super::PolicyOp;
 use crate::bind::Build;
+use crate::messages::note;
 use crate::statement::DdlOp;
 use crate::views;
 
@@ -92,8 +93,7 @@ pub(crate) fn protect_columns(
             let (state, message) = match (is_dropped, cascades) {
                 (true, true) => {
                     left.rules.policies.retain(|known| known.name != policy.name);
-                    let message = format!("drop cascades to {what}");
-                    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                    note(change, format!("drop cascades to {what}"));
                     continue;
                 }
                 (true, false) => (

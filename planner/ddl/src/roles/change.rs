@@ -16,6 +16,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::text::cut_name;
 
 use super::{NewPassword, RoleOp, RoleOptions};
+use crate::messages::skip_if;
 
 impl RoleOptions {
     fn apply(&self, role: &mut RoleDef) -> SqlResult<()> {
@@ -237,12 +238,7 @@ fn drop_role(
     let access = catalog.access();
     let role = match access.expect_role(name) {
         Ok(role) => role,
-        Err(missing) if if_exists => {
-            let message = format!("{}, skipping", missing.message);
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            return Ok(());
-        }
-        Err(missing) => return Err(missing),
+        Err(missing) => return skip_if(if_exists, missing, change),
     };
     refuse_predefined(role)?;
     if role.id == FIRST {

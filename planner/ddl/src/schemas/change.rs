@@ -19,13 +19,9 @@ use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::SchemaOp;
 use crate::constraints::foreign_keys;
-use crate::messages::short_name;
+use crate::messages::{has_dependents, no_schema, note, note_cascade, short_name};
 use crate::types::change::ColumnBasis;
 use crate::{listed, sequences, tables};
-
-fn missing(name: &str) -> SqlError {
-    SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
-}
 
 fn check_new(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
     if catalog.has_schema(name) {
@@ -86,7 +82,7 @@ impl SchemaOp {
                 if name == PUBLIC || SYSTEM_SCHEMAS.contains(&name.as_str()) {
                     return Ok(());
                 }
-                let def = catalog.schema(name).ok_or_else(|| missing(name))?;
+                let def = catalog.schema(name).ok_or_else(|| no_schema(name))?;
                 put(&SchemaDef { comment: text.clone(), ..SchemaDef::clone(def) }, change)
             }
         }
@@ -144,19 +140,14 @@ pub(crate) fn drop(
         }
         if !catalog.has_schema(&stored) {
             if !if_exists {
-                return Err(missing(&name.local));
+                return Err(no_schema(&name.local));
             }
-            let message = format!("schema \"{name}\" does not exist, skipping");
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("schema \"{name}\" does not exist, skipping"));
             continue;
         }
         let inside = contents(catalog, name);
         if !inside.is_empty() && !cascade {
-            let message = format!("cannot drop schema {name} because other objects depend on it");
-            let detail = inside.iter().map(|one| format!("{one} depends on schema {name}"));
-            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                .with_detail(detail.collect::<Vec<_>>().join("\n"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            return Err(has_dependents(&format!("schema {name}"), &inside));
         }
         all.extend(inside);
         match catalog.schema(&stored) {
@@ -170,16 +161,7 @@ pub(crate) fn drop(
     let told = change.notices.len();
     drop_contents(catalog, schemas, change)?;
     change.notices.truncate(told);
-    let notice = match all.as_slice() {
-        [one] => format!("drop cascades to {one}"),
-        several => format!("drop cascades to {} other objects", several.len()),
-    };
-    let detail = all.iter().map(|one| format!("drop cascades to {one}")).collect::<Vec<_>>();
-    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice);
-    change.notices.push(match detail.len() {
-        1 => notice,
-        _ => notice.with_detail(detail.join("\n")),
-    });
+    note_cascade(change, &all);
     Ok(())
 }
 
@@ -239,7 +221,7 @@ fn rename(
     let Some(def) = catalog.schema(name) else {
         return Err(match catalog.has_schema(name) {
             true => SqlError::unsupported(format_args!("renaming schema {name}")),
-            false => missing(name),
+            false => no_schema(name),
         });
     };
     check_new(catalog, to)?;

@@ -13,7 +13,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::{SequenceOp, SequenceOptions};
-use crate::messages::{exists, missing, shortened};
+use crate::messages::{exists, missing, no_column, shortened};
 use crate::subjects::{Subject, Subjects};
 
 impl SequenceOp {
@@ -142,11 +142,7 @@ impl SequenceOptions {
         let Some(owner) = &self.owner else { return Ok(None) };
         let Some((table, column)) = owner else { return Ok(Some(None)) };
         let table = catalog.expect_table(table)?;
-        let found = table.column_named(column).ok_or_else(|| {
-            let message =
-                format!("column \"{column}\" of relation \"{}\" does not exist", table.name);
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        })?;
+        let found = table.column_named(column).ok_or_else(|| no_column(column, &table.name))?;
         Ok(Some(Some((table.id, found.id))))
     }
 }

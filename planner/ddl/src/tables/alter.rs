@@ -29,7 +29,10 @@ use crate::constraints::exclusions::refuse_change_of_excluded;
 use crate::constraints::foreign_keys::{self, NewForeignKey};
 use crate::constraints::{NewCheck, NewKey};
 use crate::indexes::change::add_constraint;
-use crate::messages::{expect_column, short_name, under_way};
+use crate::messages::{
+    constraint_exists, expect_column, has_dependents, relation_exists, second_primary_key,
+    short_name, skip_if, under_way,
+};
 use crate::triggers::change::{drop_triggers_of, rename_in_triggers, trigger_reads};
 use crate::types::reshaping;
 use crate::{inheritance, partitions, schemas, sequences};
@@ -315,8 +318,7 @@ impl Alteration {
 fn rename(catalog: &CatalogSnapshot, table: &mut TableDef, to: &str) -> SqlResult<()> {
     let to = table.name.with_local(&short_name(to));
     if catalog.is_taken(&to) {
-        let message = format!("relation \"{to}\" already exists");
-        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+        return Err(relation_exists(&to));
     }
     table.name = to;
     Ok(())
@@ -348,10 +350,7 @@ fn add_foreign_key(
     let taken = table.foreign_keys.iter().any(|known| known.name == key.name)
         || table.checks.iter().any(|check| check.name == key.name);
     if taken {
-        let name = &key.name;
-        let of = &table.name;
-        let message = format!("constraint \"{name}\" for relation \"{of}\" already exists");
-        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        return Err(constraint_exists(&key.name, &table.name));
     }
     key.valid = false;
     table.valid_then.extend((!not_valid).then(|| key.name.clone()));
@@ -456,12 +455,7 @@ pub fn drop_column(
 ) -> SqlResult<()> {
     let at = match expect_column(table, name) {
         Ok(at) => at,
-        Err(error) if if_exists => {
-            let skipped = format!("{}, skipping", error.message);
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, skipped));
-            return Ok(());
-        }
-        Err(error) => return Err(error),
+        Err(missing) => return skip_if(if_exists, missing, change),
     };
     let id = table.columns[at].id;
     stored_key::refuse_drop(table, &table.columns[at])?;
@@ -470,17 +464,11 @@ pub fn drop_column(
     let generated = |column: &&ColumnDef| {
         column.id != id && column.generated.as_ref().is_some_and(|sql| names_it(sql))
     };
-    let others: Vec<&ColumnDef> = table.columns.iter().filter(generated).collect();
+    let described = |column: &str| format!("column {column} of table {}", table.name);
+    let others = table.columns.iter().filter(generated).map(|other| described(&other.name));
+    let others = Vec::from_iter(others);
     if !others.is_empty() {
-        let what = format!("column {name} of table {}", table.name);
-        let message = format!("cannot drop {what} because other objects depend on it");
-        let depends = |other: &&ColumnDef| {
-            format!("column {} of table {} depends on {what}", other.name, table.name)
-        };
-        let detail: Vec<String> = others.iter().map(depends).collect();
-        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-            .with_detail(detail.join("\n"))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        return Err(has_dependents(&described(name), &others));
     }
     let primary = table.primary();
     if primary.columns.iter().any(|part| part.column == id) || primary.include.contains(&id) {
@@ -544,8 +532,7 @@ fn rename_constraint(
     let to = short_name(to);
     let full = table.name.with_local(&to);
     if table.checks.iter().any(|check| check.name == to) || catalog.is_taken(&full) {
-        let message = format!("constraint \"{to}\" for relation \"{}\" already exists", table.name);
-        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        return Err(constraint_exists(&to, &table.name));
     }
     let check = table.checks.iter_mut().find(|check| check.name == from).map(|c| &mut c.name);
     let key = table.foreign_keys.iter_mut().find(|key| key.name == from);
@@ -657,8 +644,7 @@ pub(crate) fn add_check(table: &mut TableDef, check: &NewCheck, valid: bool) -> 
 /// Adds a primary key, which replaces the hidden row ids.
 fn add_primary_key(catalog: &CatalogSnapshot, table: &mut TableDef, key: &NewKey) -> SqlResult<()> {
     if table.indexes.iter().any(|index| table.is_primary_key(index)) {
-        let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        return Err(second_primary_key(&table.name));
     }
     add_constraint(catalog, table, key, ("", "pkey"))?;
     let Some(mut index) = table.indexes.pop() else { return Ok(()) };
@@ -726,11 +712,6 @@ fn drop_constraint(
         {
             set_nullable(table, column, true)
         }
-        None if if_exists => {
-            let skipped = format!("{}, skipping", no_constraint(table, name).message);
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, skipped));
-            Ok(())
-        }
-        None => Err(no_constraint(table, name)),
+        None => skip_if(if_exists, no_constraint(table, name), change),
     }
 }

@@ -20,7 +20,7 @@ use super::recording::Recording;
 use super::{NewColumn, NewSequence, TableOp, alter, alter_relation, like, stored_key};
 use crate::constraints::{NewKey, foreign_keys};
 use crate::indexes::change::add_constraint;
-use crate::messages::{exists, missing, short_name, shortened};
+use crate::messages::{exists, missing, short_name, shortened, skip_if};
 use crate::partitions::change::make_partition;
 use crate::sequences::SequenceOptions;
 use crate::subjects::{Subject, Subjects};
@@ -216,12 +216,7 @@ pub(crate) fn set_options(
         Ok(table) => table,
         // Views and sequences have no storage to record anything of.
         Err(_) if subject.is_relation() && !options.recordings.is_empty() => return Ok(()),
-        Err(missing) if if_exists => {
-            let skipped = format!("{}, skipping", missing.message);
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, skipped));
-            return Ok(());
-        }
-        Err(missing) => return Err(missing),
+        Err(missing) => return skip_if(if_exists, missing, change),
     };
     let mut table = TableDef::clone(before);
     options.apply(&mut table)?;

@@ -5,7 +5,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::NewSequence;
 use super::change::count_by;
-use crate::messages::expect_column;
+use crate::messages::{expect_column, skip_if};
 use crate::sequences;
 use crate::subjects::Subject;
 
@@ -70,14 +70,7 @@ pub(super) fn drop_identity(
 ) -> SqlResult<()> {
     let at = expect_column(table, name)?;
     if table.columns[at].identity.take().is_none() {
-        let error = no_identity(table, name);
-        if !if_exists {
-            return Err(error);
-        }
-        let message = format!("{}, skipping", error.message);
-        let skipped = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
-        change.notices.push(skipped);
-        return Ok(());
+        return skip_if(if_exists, no_identity(table, name), change);
     }
     table.columns[at].default = None;
     for def in sequences::change::owned(catalog, table.id, Some(table.columns[at].id)) {

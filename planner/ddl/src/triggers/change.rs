@@ -346,12 +346,10 @@ pub(crate) fn drop_triggers_of(
         let table = &table.name;
         if !cascades {
             let what = format!("column {column} of table {table}");
-            return Err(SqlError::new(
-                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!("cannot drop {what} because other objects depend on it"),
-            )
-            .with_detail(format!("trigger {trigger} on table {table} depends on {what}"))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            return Err(messages::has_dependents(
+                &what,
+                &[format!("trigger {trigger} on table {table}")],
+            ));
         }
     }
     Ok(())

@@ -18,7 +18,7 @@ use quorate_types::simple::composite::{RowDef, RowType};
 
 use super::change::{resolved, taken};
 use super::{FieldChange, TypeAlteration, reshaping};
-use crate::messages::short_name;
+use crate::messages::{no_column, short_name, skip_if};
 use crate::subjects::Subject;
 
 pub(crate) fn alter(
@@ -99,11 +99,7 @@ fn with_fields(
     };
     let mut fields = Vec::from_iter(ColumnDef::of_fields(&row).into_iter().map(written));
     let place = |fields: &[(String, NewType)], name: &str| {
-        fields.iter().position(|(known, _)| known == name).ok_or_else(|| {
-            let of = def.name.local();
-            let message = format!("column \"{name}\" of relation \"{of}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        })
+        fields.iter().position(|(known, _)| known == name).ok_or_else(|| no_column(name, &def.name))
     };
     let changes = if let TypeAlteration::Fields(changes) = alteration { &changes[..] } else { &[] };
     for field in changes {
@@ -113,11 +109,8 @@ fn with_fields(
                 place(&fields, name).map(|at| fields[at].1 = ty.clone())?
             }
             FieldChange::Drop(name, if_exists) => match place(&fields, name) {
-                Err(error) if *if_exists => {
-                    let message = format!("{}, skipping", error.message);
-                    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-                }
-                at => drop(fields.remove(at?)),
+                Ok(at) => drop(fields.remove(at)),
+                Err(missing) => skip_if(*if_exists, missing, change)?,
             },
         }
     }
@@ -173,11 +166,8 @@ fn alter_domain(
             domain.checks.push(check);
         }
         TypeAlteration::DropCheck(check, if_exists) => match place(check) {
-            Err(error) if *if_exists => {
-                let message = format!("{}, skipping", error.message);
-                change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            }
-            at => drop(domain.checks.remove(at?)),
+            Ok(at) => drop(domain.checks.remove(at)),
+            Err(missing) => skip_if(*if_exists, missing, change)?,
         },
         TypeAlteration::RenameCheck(_, to) if place(to).is_ok() => {
             let message = format!("constraint \"{to}\" for domain {name} already exists");

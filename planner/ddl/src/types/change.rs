@@ -17,7 +17,7 @@ use quorate_types::simple::composite::RowType;
 use quorate_types::simple::user_range;
 
 use super::{DropMode, NewKind, TypeOp};
-use crate::messages::shortened;
+use crate::messages::{has_dependents, note, note_cascade, shortened};
 use crate::subjects::Subjects;
 use crate::tables;
 
@@ -169,8 +169,7 @@ fn drop(
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         None if mode.if_exists => {
-            let message = format!("type \"{name}\" does not exist, skipping");
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("type \"{name}\" does not exist, skipping"));
             return Ok(());
         }
 
@@ -307,27 +306,9 @@ fn drop_with(
     cascade: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let shown = format!("{} {}", basis.word(), basis.name().sql());
-    match (uses, cascade) {
-        ([], _) => {}
-        ([one], true) => {
-            let message = format!("drop cascades to {one}");
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-        }
-        (several, true) => {
-            let message = format!("drop cascades to {} other objects", several.len());
-            let detail = several.iter().map(|one| format!("drop cascades to {one}"));
-            let detail = detail.collect::<Vec<_>>().join("\n");
-            let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
-            change.notices.push(notice.with_detail(detail));
-        }
-        (uses, false) => {
-            let message = format!("cannot drop {shown} because other objects depend on it");
-            let detail = uses.iter().map(|one| format!("{one} depends on {shown}"));
-            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                .with_detail(detail.collect::<Vec<_>>().join("\n"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-        }
+    if !cascade && !uses.is_empty() {
+        return Err(has_dependents(&format!("{} {}", basis.word(), basis.name().sql()), uses));
     }
+    note_cascade(change, uses);
     Ok(())
 }

@@ -11,7 +11,7 @@ use quorate_types::simple::user_range::{RangeDef, can_be_bound};
 use sqlparser::tokenizer::Token;
 
 use super::change::taken;
-use crate::messages::short_name;
+use crate::messages::{note, short_name};
 
 /// The options of a new range type.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -106,8 +106,7 @@ impl NewRange {
             let message = format!("function {name} does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         }
-        let message = format!("subtype_diff {name} is not recorded, because no index needs it");
-        change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        note(change, format!("subtype_diff {name} is not recorded, because no index needs it"));
         Ok(None)
     }
 

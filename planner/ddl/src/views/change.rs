@@ -17,7 +17,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::{NewQuery, NewRelation, RelationKind, SchemaChoice, ViewOp};
-use crate::messages::{exists, missing, short_name, shortened};
+use crate::messages::{exists, missing, note, short_name, shortened};
 use crate::subjects::{Subject, Subjects};
 use crate::tables;
 use crate::tables::{NewColumn, stored_key};
@@ -97,8 +97,7 @@ impl NewRelation {
     ) -> SqlResult<()> {
         let name = shortened(&self.name);
         if self.schema_choice == SchemaChoice::TemporaryReads {
-            let message = format!("view \"{}\" will be a temporary view", name.local());
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            note(change, format!("view \"{}\" will be a temporary view", name.local()));
         }
         match (self.kind, catalog.view(&name)) {
             (RelationKind::View, Some(view)) if self.replace => return self.replace(view, change),
