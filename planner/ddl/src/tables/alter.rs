@@ -690,14 +690,8 @@ fn drop_constraint(
         return Ok(());
     }
     match table.indexes.iter().position(|index| index.constraint && index.name.local() == name) {
-        Some(at) if table.indexes[at].id == IndexId::PRIMARY => {
-            drop_primary(catalog, table);
-            Ok(())
-        }
-        Some(at) => {
-            table.indexes.remove(at);
-            Ok(())
-        }
+        Some(at) if table.indexes[at].id == IndexId::PRIMARY => drop_primary(catalog, table),
+        Some(at) => drop(table.indexes.remove(at)),
         // PostgreSQL 18 gives such a name to a `NOT NULL` that has none. With `IF EXISTS` it means
         // the `CHECK` that migrations add on the way to a `NOT NULL`.
         None if let Some(column) = name
@@ -710,8 +704,9 @@ fn drop_constraint(
             && table.partitioning.is_none()
             && table.partition_of.is_none() =>
         {
-            set_nullable(table, column, true)
+            set_nullable(table, column, true)?;
         }
-        None => skip_if(if_exists, no_constraint(table, name), change),
+        None => skip_if(if_exists, no_constraint(table, name), change)?,
     }
+    Ok(())
 }

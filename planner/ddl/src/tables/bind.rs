@@ -505,29 +505,17 @@ pub struct OpenDefault {
 /// A type that is gone.
 pub fn open_defaults(op: &DdlOp, catalog: &CatalogSnapshot) -> SqlResult<Vec<OpenDefault>> {
     let mut open = Vec::new();
-    for (column, value) in new_columns(op) {
-        let Some(default) = column.default.as_ref().filter(|_| value.is_none()) else { continue };
-        if default.sql.eq_ignore_ascii_case("null") {
-            continue;
-        }
-        if changes_each_time(&default.sql, catalog) {
+    let DdlOp::Table(TableOp::Alter { alterations, .. }) = op else { return Ok(open) };
+    for alteration in alterations {
+        let Alteration::AddColumn { column, value: None, .. } = alteration else { continue };
+        let Some(default) = &column.default else { continue };
+        if default.sql.eq_ignore_ascii_case("null") || changes_each_time(&default.sql, catalog) {
             continue;
         }
         let (ty, _) = column.ty.resolve(catalog)?;
         open.push(OpenDefault { sql: default.sql.clone(), ty });
     }
     Ok(open)
-}
-
-fn new_columns(op: &DdlOp) -> impl Iterator<Item = (&NewColumn, &Option<Vec<u8>>)> {
-    let alterations = match op {
-        DdlOp::Table(TableOp::Alter { alterations, .. }) => alterations.as_slice(),
-        _ => &[],
-    };
-    alterations.iter().filter_map(|alteration| match alteration {
-        Alteration::AddColumn { column, value, .. } => Some((column, value)),
-        _ => None,
-    })
 }
 
 /// The change with the values of its open defaults, in their order; `None` for NULL.

@@ -59,22 +59,13 @@ impl TableOp {
             Self::SetOptions { table, if_exists, options } => {
                 set_options(catalog, subjects.get(table), *if_exists, options, change)
             }
-            Self::Alter { table, if_exists, alterations } => alter_relation::alter(
-                catalog,
-                subjects.get(table),
-                (*if_exists, alterations),
-                ids,
-                change,
-            ),
-            Self::AlterRelation { tag, name, if_exists, alterations } => {
-                alter_relation::check_kind(catalog, name, tag)?;
-                alter_relation::alter(
-                    catalog,
-                    subjects.get(name),
-                    (*if_exists, alterations),
-                    ids,
-                    change,
-                )
+            Self::Alter { table: name, if_exists, alterations }
+            | Self::AlterRelation { name, if_exists, alterations, .. } => {
+                if let Self::AlterRelation { tag, .. } = self {
+                    alter_relation::check_kind(catalog, name, tag)?;
+                }
+                let subject = subjects.get(name);
+                alter_relation::alter(catalog, subject, (*if_exists, alterations), ids, change)
             }
         }
     }

@@ -177,23 +177,13 @@ impl DdlOp {
             || change.added.iter().any(|name| change.dropped.contains(name));
         let mut tables: Vec<&TableDef> = Vec::new();
         for (table, column) in columns_of_rows(catalog, id) {
-            if is_refused {
-                return Err(in_use(
-                    catalog.name_by_id(id).map_or("", QualifiedName::local),
-                    table,
-                    column,
-                ));
-            }
             // The two ends of a key would be converted one after the other.
             let of_table = table.foreign_keys.iter().map(|key| &key.columns);
             let mut keys = of_table
                 .chain(referring(catalog, table.id).map(|referrer| &referrer.1.parent_columns));
-            if is_resized && keys.any(|columns| columns.contains(&column.id)) {
-                return Err(in_use(
-                    catalog.name_by_id(id).map_or("", QualifiedName::local),
-                    table,
-                    column,
-                ));
+            if is_refused || is_resized && keys.any(|columns| columns.contains(&column.id)) {
+                let name = catalog.name_by_id(id).map_or("", QualifiedName::local);
+                return Err(in_use(name, table, column));
             }
             tables.extend(is_resized.then_some(&**table));
         }
@@ -275,15 +265,11 @@ pub(crate) fn follow_row_types(
         is_altered |= old != new;
         is_renaming &= old.types().eq(new.types());
     }
-    if is_altered {
-        write_copies(
-            &after(before, change)?,
-            is_renaming && fields != FieldEffect::MovesFields,
-            change,
-        )
-    } else {
-        Ok(())
+    if !is_altered {
+        return Ok(());
     }
+    let with_tables = is_renaming && fields != FieldEffect::MovesFields;
+    write_copies(&after(before, change)?, with_tables, change)
 }
 
 /// Writes the types and views whose copies of composite types are out of date, and the tables too
