@@ -45,6 +45,10 @@ pub const SEARCHES: &[&str] = &[
 pub const CHANGES: &[Change] = &[
     Change { format: Feature::CorrectedValues.format(), words: &["unaccent", "ts_lexize"] },
     Change { format: Feature::CatalogLevel.format(), words: &["to_date", "to_timestamp"] },
+    Change {
+        format: Feature::CatalogLevel.format(),
+        words: &["big5", "euc_cn", "euc_jp", "koi8u"],
+    },
 ];
 
 /// Whether a text in small letters has a name or an operator that is not part of a longer one.

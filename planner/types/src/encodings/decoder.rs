@@ -2,8 +2,7 @@
 
 use encoding_rs::{Decoder, DecoderResult, Encoding};
 
-use super::TextEncoding;
-use super::exceptions::{Exceptions, PartialCode};
+use super::{CONTROLS, TextEncoding};
 
 /// Bytes that are no text in their encoding.
 #[derive(Debug)]
@@ -14,8 +13,7 @@ pub struct Malformed;
 pub struct TextDecoder {
     library: Decoder,
     declared: &'static Encoding,
-    exceptions: Option<&'static Exceptions>,
-    code: PartialCode,
+    has_controls: bool,
 }
 
 impl TextDecoder {
@@ -25,8 +23,7 @@ impl TextDecoder {
     }
 
     pub(super) fn new(encoding: TextEncoding, library: Decoder) -> Self {
-        let exceptions = Exceptions::of(encoding.name);
-        Self { library, declared: encoding.library(), exceptions, code: PartialCode::default() }
+        Self { library, declared: encoding.library(), has_controls: encoding.has_controls() }
     }
 
     /// Appends the UTF-8 of the next piece to `text`; `last`: there are no more.
@@ -35,16 +32,14 @@ impl TextDecoder {
     /// At the first malformed code, when all before it has been appended.
     pub fn push(&mut self, bytes: &[u8], last: bool, text: &mut Vec<u8>) -> Result<(), Malformed> {
         let mut from = 0;
-        if let Some(exceptions) = self.exceptions {
-            for (at, byte) in bytes.iter().enumerate() {
-                let Some(meant) = exceptions.scan(&mut self.code, *byte) else { continue };
-                self.decode(&bytes[from..=at], false, text)?;
-                from = at + 1;
-                if self.library.encoding() == self.declared {
-                    let begins_character = |byte: &u8| !(0x80..0xC0).contains(byte);
-                    text.truncate(text.iter().rposition(begins_character).unwrap_or(0));
-                    text.extend_from_slice(meant.encode_utf8(&mut [0; 4]).as_bytes());
-                }
+        let scanned = if self.has_controls { bytes } else { &[] };
+        for (at, byte) in scanned.iter().enumerate().filter(|(_, byte)| CONTROLS.contains(*byte)) {
+            self.decode(&bytes[from..=at], false, text)?;
+            from = at + 1;
+            if self.library.encoding() == self.declared {
+                let begins_character = |byte: &u8| !(0x80..0xC0).contains(byte);
+                text.truncate(text.iter().rposition(begins_character).unwrap_or(0));
+                text.extend_from_slice(char::from(*byte).encode_utf8(&mut [0; 4]).as_bytes());
             }
         }
         self.decode(&bytes[from..], last, text)

@@ -1,14 +1,16 @@
-//! Encodings of text, by the names that PostgreSQL has for them.
+//! Encodings of text, by the names that PostgreSQL has for them. The tables are those of the
+//! WHATWG.
 
 mod decoder;
-mod exceptions;
 
 use std::borrow::Cow;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::LazyLock;
 
 use encoding_rs::Encoding;
 
 pub use self::decoder::{Malformed, TextDecoder};
-use self::exceptions::{EUC_JP_PRIVATE, Exceptions};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// An encoding that a client or a file may have.
@@ -70,6 +72,24 @@ const ENCODINGS: [TextEncoding; 37] = [
     known("BIG5", &["win950", "windows950"], "big5"),
 ];
 
+/// The control codes of ISO 8859. The library takes LATIN1 and LATIN5 for code pages of Windows,
+/// which print them.
+const CONTROLS: Range<u8> = 0x80..0xA0;
+
+/// The first of the rows that EUC-JP leaves to its users.
+const EUC_JP_PRIVATE: u8 = 0xF5;
+
+/// The codes of JIS X 0212 in EUC-JP, which the library reads but does not write.
+static JIS_X_0212: LazyLock<HashMap<char, [u8; 3]>> = LazyLock::new(|| {
+    let read = |code: [u8; 3]| {
+        let text =
+            encoding_rs::EUC_JP.decode_without_bom_handling_and_without_replacement(&code)?;
+        Some((text.chars().next()?, code))
+    };
+    let codes = (0xA1..=0xFE).flat_map(|row| (0xA1..=0xFE).map(move |cell| [0x8F, row, cell]));
+    codes.filter_map(read).collect()
+});
+
 /// Reduces a name to its letters and digits, which alone are significant.
 fn plain(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
@@ -105,6 +125,10 @@ impl TextEncoding {
         self.label.eq_ignore_ascii_case("utf-8")
     }
 
+    fn has_controls(&self) -> bool {
+        matches!(self.name, "LATIN1" | "LATIN5")
+    }
+
     fn library(&self) -> &'static Encoding {
         Encoding::for_label(self.label.as_bytes()).unwrap_or(encoding_rs::UTF_8)
     }
@@ -117,7 +141,7 @@ impl TextEncoding {
         if self.label == "latin1" {
             return Ok(encoding_rs::mem::decode_latin1(bytes));
         }
-        let text = if bytes.is_ascii() || Exceptions::of(self.name).is_none() {
+        let text = if bytes.is_ascii() || !self.has_controls() {
             self.library().decode_without_bom_handling_and_without_replacement(bytes)
         } else {
             let library = self.library().new_decoder_without_bom_handling();
@@ -144,8 +168,7 @@ impl TextEncoding {
             return Ok(Cow::Owned(text.chars().map(one).collect::<SqlResult<_>>()?));
         }
         let library = self.library();
-        let exceptions = Exceptions::of(self.name);
-        if exceptions.is_none()
+        if !self.has_controls()
             && !self.name.starts_with("EUC")
             && let (bytes, _, false) = library.encode(text)
         {
@@ -153,18 +176,20 @@ impl TextEncoding {
         }
         let mut bytes = Vec::with_capacity(text.len());
         for c in text.chars() {
-            if c.is_ascii() {
+            let mut buffer = [0; 4];
+            let (code, _, is_unmapped) = library.encode(c.encode_utf8(&mut buffer));
+            let is_foreign =
+                self.leaves_euc(&code) || self.has_controls() && CONTROLS.contains(&code[0]);
+            if c.is_ascii() || self.has_controls() && c.is_control() {
                 bytes.push(c as u8);
-            } else if let Some(code) = exceptions.and_then(|all| all.bytes_of(c)) {
-                bytes.extend(code);
-            } else {
-                let mut buffer = [0; 4];
-                let (code, _, is_unmapped) = library.encode(c.encode_utf8(&mut buffer));
-                let is_redefined = exceptions.is_some_and(|all| all.redefines(&code));
-                if is_unmapped || is_redefined || self.leaves_euc(&code) {
-                    return Err(self.lacks(c));
-                }
+            } else if !is_unmapped && !is_foreign {
                 bytes.extend_from_slice(&code);
+            } else if self.name == "EUC_JP"
+                && let Some(code) = JIS_X_0212.get(&c)
+            {
+                bytes.extend_from_slice(code);
+            } else {
+                return Err(self.lacks(c));
             }
         }
         Ok(Cow::Owned(bytes))
@@ -235,12 +260,11 @@ mod tests {
 
     #[test]
     fn codes_have_the_characters_of_postgresql_wherever_a_piece_ends() {
-        let cases: [(&str, &[u8], &str); 5] = [
+        let cases: [(&str, &[u8], &str); 4] = [
             ("LATIN5", b"a\x80\xf0", "a\u{80}ğ"),
-            ("KOI8U", b"\xae\xa4\xbe", "╝є╬"),
-            ("EUC_CN", b"\xb0\xa1\xa4\xa2\xa1\xa4", "啊あ・"),
-            ("EUC_JP", b"\x8f\xb0\xa9a\x8f\xa2\xc3\x8e\xb1", "丨a￤ｱ"),
-            ("BIG5", b"\xc6\xa6\xa4\xa1E\xa1E\xc9\x69\xc7\xb1\xc7\xfc", "あ丑E•仝Д⑽"),
+            ("EUC_CN", b"\xb0\xa1\xa4\xa2", "啊あ"),
+            ("EUC_JP", b"\x8f\xb0\xa9a\x8e\xb1", "丨aｱ"),
+            ("BIG5", b"\xa4\xa1E", "丑E"),
         ];
         for (name, bytes, wanted) in cases {
             let encoding = TextEncoding::named(name).unwrap();
@@ -254,8 +278,7 @@ mod tests {
                 assert_eq!(text, wanted.as_bytes(), "{name} at {end}");
             }
         }
-        for (name, lacks) in [("KOI8U", "ў"), ("BIG5", "А"), ("EUC_JP", "ⅰ"), ("LATIN5", "€")]
-        {
+        for (name, lacks) in [("EUC_JP", "ⅰ"), ("LATIN5", "€")] {
             assert!(TextEncoding::named(name).unwrap().encode(lacks).is_err(), "{name}");
         }
     }
