@@ -38,8 +38,8 @@ pub enum Context {
 pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
     use Context::{Assignment, Explicit, Implicit};
     use PgType::{
-        Bool, Byte, Bytea, Char, Date, Float4, Float8, Int2, Int4, Int8, Interval, Name, Numeric,
-        Oid, RegClass, RegType, Text, Timestamp, TimestampTz, Unknown, Varchar,
+        Bool, Byte, Char, Date, Float4, Float8, Int2, Int4, Int8, Interval, Name, Numeric, Oid,
+        RegClass, RegType, Text, Timestamp, TimestampTz, Unknown, Varchar,
     };
     let (from, to) = (from.plain().uncollated(), to.plain().uncollated());
     if from.without_modifier() == to.without_modifier() || from == Unknown {
@@ -110,8 +110,6 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (_, Text | Varchar(_) | Char(_) | Name | PgType::Simple(Simple::Citext)) => Assignment,
         (PgType::Simple(Simple::Citext), _) => Explicit,
         (Text | Varchar(_) | Char(_) | Name | Byte, _) => Explicit,
-        (Int2 | Int4 | Int8, Bytea) => return None,
-        (Interval, _) | (_, Interval) => return None,
         _ => return None,
     })
 }
@@ -358,8 +356,7 @@ fn to_object_id(oid: &Datum<'_>) -> SqlResult<Datum<'static>> {
 }
 
 fn to_byte(value: &Datum<'_>) -> SqlResult<Datum<'static>> {
-    let Datum::Int(value) = value else { return Err(SqlError::internal("an integer expected")) };
-    let byte = i8::try_from(*value).map_err(|_| out_of_range(PgType::Byte.sql_name()))?;
+    let byte = i8::try_from(value.int()?).map_err(|_| out_of_range(PgType::Byte.sql_name()))?;
     Ok(of_string(text::show_byte(byte as u8)))
 }
 
@@ -476,17 +473,10 @@ fn to_number(value: &Datum<'_>, from: PgType, to: PgType) -> SqlResult<Datum<'st
         (_, Float4) => {
             let wide = float(value, from)?;
             let v = wide as f32;
-            if v.is_infinite() && wide.is_finite() {
-                return Err(SqlError::new(
-                    SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                    "value out of range: overflow",
-                ));
-            }
-            if v == 0.0 && wide != 0.0 {
-                return Err(SqlError::new(
-                    SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                    "value out of range: underflow",
-                ));
+            if v.is_infinite() && wide.is_finite() || v == 0.0 && wide != 0.0 {
+                let what = if v == 0.0 { "underflow" } else { "overflow" };
+                let message = format!("value out of range: {what}");
+                return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
             }
             Datum::Float4(v)
         }
@@ -498,44 +488,25 @@ fn to_number(value: &Datum<'_>, from: PgType, to: PgType) -> SqlResult<Datum<'st
 /// Dates and timestamps to each other.
 fn to_time(value: &Datum<'_>, from: PgType, to: PgType) -> SqlResult<Datum<'static>> {
     use PgType::{Date, Timestamp, TimestampTz};
-    Ok(match (from, to) {
-        (Date, Timestamp | TimestampTz) => match value {
-            Datum::Int(v) if *v == i64::from(i32::MAX) => Datum::Int(i64::MAX),
-            Datum::Int(v) if *v == i64::from(i32::MIN) => Datum::Int(i64::MIN),
-            Datum::Int(v) => {
-                let micros = v.checked_mul(DAY).ok_or_else(|| {
-                    SqlError::new(
-                        SqlState::DATETIME_FIELD_OVERFLOW,
-                        "date out of range for timestamp",
-                    )
-                })?;
-                let micros = datetime::check_timestamp(micros)?;
-                Datum::Int(match to {
-                    TimestampTz => zone::current().instant(micros)?,
-                    _ => micros,
-                })
-            }
-            other => owned(other.clone()),
-        },
-        (Timestamp | TimestampTz, Date) => match value {
-            Datum::Int(i64::MAX) => Datum::Int(i64::from(i32::MAX)),
-            Datum::Int(i64::MIN) => Datum::Int(i64::from(i32::MIN)),
-            Datum::Int(v) => {
-                let local = if from == TimestampTz { zone::current().local(*v) } else { *v };
-                Datum::Int(local.div_euclid(DAY))
-            }
-            other => owned(other.clone()),
-        },
-        (Timestamp, TimestampTz) => match value {
-            Datum::Int(v) => Datum::Int(zone::current().instant(*v)?),
-            other => owned(other.clone()),
-        },
-        (TimestampTz, Timestamp) => match value {
-            Datum::Int(v) => Datum::Int(zone::current().local(*v)),
-            other => owned(other.clone()),
-        },
-        _ => owned(value.clone()),
-    })
+    let Datum::Int(v) = *value else { return Ok(owned(value.clone())) };
+    Ok(Datum::Int(match (from, to) {
+        (Date, Timestamp | TimestampTz) if v == i64::from(i32::MAX) => i64::MAX,
+        (Date, Timestamp | TimestampTz) if v == i64::from(i32::MIN) => i64::MIN,
+        (Date, Timestamp | TimestampTz) => {
+            let micros = v.checked_mul(DAY).ok_or_else(|| {
+                SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "date out of range for timestamp")
+            })?;
+            let micros = datetime::check_timestamp(micros)?;
+            if to == TimestampTz { zone::current().instant(micros)? } else { micros }
+        }
+        (Timestamp | TimestampTz, Date) if v == i64::MAX => i64::from(i32::MAX),
+        (Timestamp | TimestampTz, Date) if v == i64::MIN => i64::from(i32::MIN),
+        (Timestamp, Date) => v.div_euclid(DAY),
+        (TimestampTz, Date) => zone::current().local(v).div_euclid(DAY),
+        (Timestamp, TimestampTz) => zone::current().instant(v)?,
+        (TimestampTz, Timestamp) => zone::current().local(v),
+        _ => v,
+    }))
 }
 
 fn fit_string(value: &str, limit: Option<u32>, explicit: bool) -> SqlResult<String> {

@@ -3,6 +3,7 @@
 use quorate_types::PgType;
 use quorate_types::array::PgArray;
 use quorate_types::binary::to_binary;
+use quorate_types::encodings::TextEncoding;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
@@ -17,13 +18,6 @@ const ENCODINGS: &str = "SQL_ASCII EUC_JP EUC_CN EUC_KR EUC_TW EUC_JIS_2004 UTF8
     LATIN1 LATIN2 LATIN3 LATIN4 LATIN5 LATIN6 LATIN7 LATIN8 LATIN9 LATIN10 WIN1256 WIN1258 WIN866 \
     WIN874 KOI8R WIN1251 WIN1252 ISO_8859_5 ISO_8859_6 ISO_8859_7 ISO_8859_8 WIN1250 WIN1253 \
     WIN1254 WIN1255 WIN1257 KOI8U SJIS BIG5 GBK UHC GB18030 JOHAB SHIFT_JIS_2004";
-
-/// Other names of encodings, without punctuation.
-const ALIASES: &str = "UNICODE=UTF8 ISO88591=LATIN1 ISO88592=LATIN2 ISO88593=LATIN3 \
-    ISO88594=LATIN4 ISO88599=LATIN5 ISO885910=LATIN6 ISO885913=LATIN7 ISO885914=LATIN8 \
-    ISO885915=LATIN9 ISO885916=LATIN10 ABC=WIN1258 TCVN=WIN1258 TCVN5712=WIN1258 VSCII=WIN1258 \
-    ALT=WIN866 WIN=WIN1251 KOI8=KOI8R MSKANJI=SJIS SHIFTJIS=SJIS WIN932=SJIS WIN936=GBK \
-    WIN949=UHC WIN950=BIG5";
 
 /// Whether an oid is in the range of PostgreSQL's own objects and those of extensions.
 pub fn is_built_in(oid: i64) -> bool {
@@ -64,15 +58,10 @@ pub(crate) fn define(all: &mut Registry) {
     });
     all.add("pg_char_to_encoding(text) int4", |_, args| {
         let plain = |name: &str| name.replace(['_', '-'], "").to_ascii_uppercase();
-        let given = plain(crate::cast::string(&args[0])?).replace("WINDOWS", "WIN");
-        let mut aliases = ALIASES.split_whitespace().filter_map(|pair| pair.split_once('='));
-        let wanted = aliases.find(|(alias, _)| *alias == given).map_or(&*given, |(_, name)| name);
-        Ok(Datum::Int(
-            (0..)
-                .zip(ENCODINGS.split_whitespace())
-                .find(|(_, name)| plain(name) == wanted)
-                .map_or(-1, |(number, _)| number),
-        ))
+        let given = crate::cast::string(&args[0])?;
+        let wanted = plain(TextEncoding::named(given).map_or(given, |known| known.name));
+        let number = ENCODINGS.split_whitespace().position(|name| plain(name) == wanted);
+        Ok(Datum::Int(number.map_or(-1, |number| number as i64)))
     });
     all.add("oidvectortypes(oidvector) text", |call, args| {
         let oids = crate::arrays::array(&args[0], call.types[0])?.items;

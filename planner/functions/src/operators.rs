@@ -43,7 +43,7 @@ pub(crate) fn define(all: &mut Registry) {
             "bool|bytea|float4|float8|int2|int4|int8|oid|uuid",
             "bpchar|date|name|text|timestamptz stable reads=cast",
         ],
-        resolve::of_any_types,
+        resolve::of_cast,
         |call, v| convert(&v[0], call.types[0], call.ret, true),
     );
     all.rule("pg_raw", resolve::of_any_types, |_, v| Ok(of_string(string(&v[0])?)));
@@ -59,24 +59,18 @@ pub(crate) fn define(all: &mut Registry) {
 }
 
 fn define_bitwise(all: &mut Registry) {
-    all.add(
-        ["pg_bitand(int2, int2) int2", "pg_bitand(int4, int4) int4", "pg_bitand(int8, int8) int8"],
-        |_, v| bits(v, |a, b| a & b),
-    );
-    all.add(
-        ["pg_bitor(int2, int2) int2", "pg_bitor(int4, int4) int4", "pg_bitor(int8, int8) int8"],
-        |_, v| bits(v, |a, b| a | b),
-    );
-    all.add(
-        ["pg_bitxor(int2, int2) int2", "pg_bitxor(int4, int4) int4", "pg_bitxor(int8, int8) int8"],
-        |_, v| bits(v, |a, b| a ^ b),
-    );
-    all.add(["pg_bitnot(int2) int2", "pg_bitnot(int4) int4", "pg_bitnot(int8) int8"], |_, v| {
-        match &v[0] {
-            Datum::Int(n) => Ok(Datum::Int(!n)),
-            _ => Err(SqlError::internal("an integer expected")),
-        }
-    });
+    for ty in ["int2", "int4", "int8"] {
+        all.add(format!("pg_bitand({ty}, {ty}) {ty}"), |_, v| {
+            Ok(Datum::Int(v[0].int()? & v[1].int()?))
+        });
+        all.add(format!("pg_bitor({ty}, {ty}) {ty}"), |_, v| {
+            Ok(Datum::Int(v[0].int()? | v[1].int()?))
+        });
+        all.add(format!("pg_bitxor({ty}, {ty}) {ty}"), |_, v| {
+            Ok(Datum::Int(v[0].int()? ^ v[1].int()?))
+        });
+        all.add(format!("pg_bitnot({ty}) {ty}"), |_, v| Ok(Datum::Int(!v[0].int()?)));
+    }
     all.add(
         [
             "pg_shl|pg_shr(int2, int4) int2",
@@ -142,7 +136,9 @@ pub(crate) fn arithmetic(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'s
             check_float(f64::from(narrow), false, wide != 0.0)?;
             Ok(Datum::Float4(narrow))
         }
-        (Datum::Interval(a), Datum::Interval(b)) => intervals(*a, *b, op == "pg_add"),
+        (Datum::Interval(a), Datum::Interval(b)) => {
+            intervals(*a, *b, op == "pg_add").map(Datum::Interval)
+        }
         (Datum::Int(t), Datum::Interval(by)) | (Datum::Interval(by), Datum::Int(t)) => {
             let by = if op == "pg_sub" { opposite(*by)? } else { *by };
             Ok(Datum::Int(match call.ret {
@@ -229,31 +225,25 @@ pub fn check_float(result: f64, finite: bool, nonzero: bool) -> SqlResult<f64> {
     Ok(result)
 }
 
+fn opposite(by: Interval) -> SqlResult<Interval> {
+    intervals(Interval { months: 0, days: 0, micros: 0 }, by, false)
+}
+
 /// The sum or the difference of two spans.
-pub fn intervals(a: Interval, b: Interval, add: bool) -> SqlResult<Datum<'static>> {
+fn intervals(a: Interval, b: Interval, add: bool) -> SqlResult<Interval> {
     let range = || datetime::out_of_range("interval");
     let part = |x: i32, y: i32| if add { x.checked_add(y) } else { x.checked_sub(y) };
     let micros = if add { a.micros.checked_add(b.micros) } else { a.micros.checked_sub(b.micros) };
-    Ok(Datum::Interval(Interval {
+    Ok(Interval {
         months: part(a.months, b.months).ok_or_else(range)?,
         days: part(a.days, b.days).ok_or_else(range)?,
         micros: micros.ok_or_else(range)?,
-    }))
+    })
 }
 
 fn infinite_difference(what: &str) -> SqlError {
     let message = format!("cannot subtract infinite {what}");
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
-}
-
-/// Negates an interval.
-fn opposite(by: Interval) -> SqlResult<Interval> {
-    let range = || datetime::out_of_range("interval");
-    Ok(Interval {
-        months: by.months.checked_neg().ok_or_else(range)?,
-        days: by.days.checked_neg().ok_or_else(range)?,
-        micros: by.micros.checked_neg().ok_or_else(range)?,
-    })
 }
 
 /// A multiple or a part: fractions of months become days of 30, fractions of days become time, and
@@ -296,17 +286,14 @@ fn negate(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 
 fn concat(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if call.ret == PgType::Bytea {
-        let (Datum::Bytes(a), Datum::Bytes(b)) = (&v[0], &v[1]) else {
-            return Err(SqlError::internal("bytea expected"));
-        };
-        return Ok(Datum::Bytes(Cow::Owned([a.as_ref(), b.as_ref()].concat())));
+        return Ok([v[0].bytes()?, v[1].bytes()?].concat().into());
     }
     let mut out = cast::to_string(&v[0], call.types[0])?;
     out.push_str(&cast::to_string(&v[1], call.types[1])?);
     Ok(of_string(out))
 }
 
-/// What DataFusion compares, groups and joins by instead of the value.
+/// What the filter of a scan compares instead of the value.
 fn compare_key(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     Ok(match (&v[0], call.types[0]) {
         (Datum::Bytes(b), PgType::Numeric(None)) => Datum::Bytes(Cow::Owned(key_of(b).to_vec())),
@@ -315,37 +302,21 @@ fn compare_key(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         (Datum::Bytes(text), PgType::Jsonb) => {
             Datum::Bytes(Cow::Owned(quorate_types::json::key(text)?))
         }
-        (Datum::Bytes(value), PgType::Simple(simple)) => {
-            Datum::Bytes(Cow::Owned(simple.key(value)))
-        }
-        (value, ty @ PgType::Array(element)) => {
-            Datum::Bytes(Cow::Owned(crate::arrays::array(value, ty)?.key(element.ty())?))
-        }
         (Datum::Float8(x), _) => Datum::Float8(if x.is_nan() { f64::NAN } else { x + 0.0 }),
         (Datum::Float4(x), _) => Datum::Float4(if x.is_nan() { f32::NAN } else { x + 0.0 }),
-        (Datum::Interval(i), _) => Datum::Decimal(i.order()),
         (other, _) => owned(other.clone()),
     })
 }
 
-fn bits(v: &[Datum<'_>], op: fn(i64, i64) -> i64) -> SqlResult<Datum<'static>> {
-    match (&v[0], &v[1]) {
-        (Datum::Int(a), Datum::Int(b)) => Ok(Datum::Int(op(*a, *b))),
-        _ => Err(SqlError::internal("integers expected")),
-    }
-}
-
 fn shift(call: &Call<'_>, v: &[Datum<'_>], left: bool) -> SqlResult<Datum<'static>> {
-    let (Datum::Int(a), Datum::Int(n)) = (&v[0], &v[1]) else {
-        return Err(SqlError::internal("integers expected"));
-    };
+    let a = v[0].int()?;
     // The machine's shift, which takes the count modulo the width.
-    let n = *n as u32;
+    let n = v[1].int()? as u32;
     Ok(Datum::Int(match (call.ret, left) {
-        (PgType::Int2, true) => i64::from((*a as i32).wrapping_shl(n) as i16),
-        (PgType::Int2, false) => i64::from((*a as i32).wrapping_shr(n) as i16),
-        (PgType::Int4, true) => i64::from((*a as i32).wrapping_shl(n)),
-        (PgType::Int4, false) => i64::from((*a as i32).wrapping_shr(n)),
+        (PgType::Int2, true) => i64::from((a as i32).wrapping_shl(n) as i16),
+        (PgType::Int2, false) => i64::from((a as i32).wrapping_shr(n) as i16),
+        (PgType::Int4, true) => i64::from((a as i32).wrapping_shl(n)),
+        (PgType::Int4, false) => i64::from((a as i32).wrapping_shr(n)),
         (_, true) => a.wrapping_shl(n),
         (_, false) => a.wrapping_shr(n),
     }))

@@ -1,4 +1,4 @@
-//! Rows as values: making one, and reading and changing its fields. And the check of a domain.
+//! Rows as values: reading and changing its fields. And the check of a domain.
 
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
@@ -10,10 +10,7 @@ use crate::cast::{Context, allowed, string};
 use crate::registry::Registry;
 
 fn name_in(arg: &Arg) -> SqlResult<&str> {
-    match arg.text() {
-        Some(name) => Ok(name),
-        _ => Err(SqlError::unsupported("a field whose name is computed")),
-    }
+    arg.text().ok_or_else(|| SqlError::unsupported("a field whose name is computed"))
 }
 
 /// The place and the type of a field.
@@ -72,7 +69,7 @@ pub(crate) fn define(all: &mut Registry) {
     all.rule("pg_set_field nonstrict", types, |call, v| {
         let mut all = fields(&v[0], call.ret)?;
         all[field(call.ret, string(&v[2])?)?.0] = owned(v[1].clone());
-        pack(call.ret, &all)
+        Ok(row_type(call.ret)?.pack(&all)?.into())
     });
     all.rule("pg_row_is nonstrict", types, |call, v| {
         let is = |field: &Datum<'_>| Datum::Bool(*field == Datum::Null) == v[1];
@@ -87,10 +84,6 @@ pub(crate) fn define(all: &mut Registry) {
 
 fn row_type(ty: PgType) -> SqlResult<RowType> {
     RowType::in_type(ty).ok_or_else(|| SqlError::internal(format!("{ty} is no composite type")))
-}
-
-fn pack(ty: PgType, fields: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    Ok(row_type(ty)?.pack(fields)?.into())
 }
 
 /// The fields of a row; those of NULL are NULL.

@@ -68,8 +68,8 @@ impl fmt::Display for Release {
 /// The settings that decide the result of a function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reads {
-    /// Those by which it makes text or JSON of its arguments. A stable function also reads the time
-    /// zone if one of its types has a zone.
+    /// The settings by which the arguments become text or JSON. A stable function also reads the
+    /// time zone if one of its types has a zone.
     ByTypes,
     /// `reads=cast`: those of the cast from its argument to its result.
     Cast,

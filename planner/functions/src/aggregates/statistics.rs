@@ -2,13 +2,14 @@
 //! floats by Youngs and Cramer's formula, digit for digit the same.
 
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::Numeric;
 
 use super::Accumulator;
 use crate::call::Resolved;
 use crate::cast::{float, number, of_number};
+use crate::operators::overflow;
 
 const OF_ONE: [&str; 6] =
     ["variance", "var_samp", "var_pop", "stddev", "stddev_samp", "stddev_pop"];
@@ -137,10 +138,6 @@ struct Floats {
     xy: f64,
 }
 
-fn overflow() -> SqlError {
-    SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow")
-}
-
 impl Floats {
     fn include(&mut self, x: f64, y: f64) -> SqlResult<()> {
         let before = (self.x.sum, self.y.sum);
@@ -167,7 +164,7 @@ impl Floats {
                 || is_over(self.y) && of_y
                 || self.xy.is_infinite() && of_x && of_y
             {
-                return Err(overflow());
+                return Err(overflow(PgType::Float8));
             }
             // With an infinity among the values there is no variance.
             for sum in [&mut self.x.squares, &mut self.y.squares, &mut self.xy] {

@@ -2,14 +2,14 @@
 
 use quorate_types::PgType;
 use quorate_types::datetime::Interval;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::{DECIMAL_NAN, Numeric, out_of_range};
 
 use super::Accumulator;
 use crate::call::Call;
 use crate::cast::{number, of_number};
-use crate::operators::arithmetic;
+use crate::operators::{arithmetic, check_float};
 
 /// The sum or the average of numbers.
 #[derive(Debug)]
@@ -51,24 +51,15 @@ impl Sum {
     }
 
     fn add_small(&mut self, value: i128) -> SqlResult<()> {
-        self.exact = Some(match self.exact {
-            None => Exact::Small(value),
-            Some(Exact::Small(sum)) => {
-                match sum.checked_add(value).filter(|sum| *sum != DECIMAL_NAN) {
-                    Some(sum) => Exact::Small(sum),
-                    None => {
-                        let (a, b) = (sum, value);
-                        let scale = self.scale();
-                        let sum =
-                            Numeric::of_decimal(a, scale).add(&Numeric::of_decimal(b, scale))?;
-                        Exact::Large(sum)
-                    }
-                }
-            }
-            Some(Exact::Large(ref sum)) => {
-                Exact::Large(sum.add(&Numeric::of_decimal(value, self.scale()))?)
-            }
-        });
+        let sum = match self.exact {
+            None => Some(value),
+            Some(Exact::Small(sum)) => sum.checked_add(value).filter(|sum| *sum != DECIMAL_NAN),
+            Some(Exact::Large(_)) => None,
+        };
+        let Some(sum) = sum else {
+            return self.add_number(Numeric::of_decimal(value, self.scale()));
+        };
+        self.exact = Some(Exact::Small(sum));
         Ok(())
     }
 
@@ -88,13 +79,7 @@ impl Sum {
             PgType::Float4 => f64::from(next as f32),
             _ => next,
         };
-        if next.is_infinite() && sum.is_finite() && value.is_finite() {
-            return Err(SqlError::new(
-                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                "value out of range: overflow",
-            ));
-        }
-        self.float = Some(next);
+        self.float = Some(check_float(next, sum.is_finite() && value.is_finite(), false)?);
         Ok(())
     }
 

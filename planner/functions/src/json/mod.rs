@@ -157,7 +157,7 @@ pub(crate) fn define(all: &mut Registry) {
             return done(call, value.text());
         }
         let mut out = String::new();
-        write_dense(&value, &mut out);
+        write_laid_out(&value, None, &mut out);
         Ok(of_string(out))
     });
     all.rule("row_to_json|to_json|to_jsonb stable", types, |call, v| {
@@ -165,7 +165,7 @@ pub(crate) fn define(all: &mut Registry) {
     });
     all.rule("jsonb_pretty", types, |_, v| {
         let mut out = String::new();
-        write_pretty(&read(&v[0])?.value, 0, &mut out);
+        write_laid_out(&read(&v[0])?.value, Some(0), &mut out);
         Ok(of_string(out))
     });
     all.rule("pg_json_items", types, |_, v| {
@@ -359,44 +359,22 @@ fn without_nulls(value: Json) -> Json {
     }
 }
 
-/// Without spaces, as `json_strip_nulls` writes.
-fn write_dense(value: &Json, out: &mut String) {
-    match value {
-        Json::Array(items) => {
-            out.push('[');
-            for (i, item) in items.iter().enumerate() {
-                out.push_str(if i > 0 { "," } else { "" });
-                write_dense(&item.value, out);
-            }
-            out.push(']');
-        }
-        Json::Object(pairs) => {
-            out.push('{');
-            for (i, (key, node)) in pairs.iter().enumerate() {
-                out.push_str(if i > 0 { "," } else { "" });
-                write_string(key, out);
-                out.push(':');
-                write_dense(&node.value, out);
-            }
-            out.push('}');
-        }
-        other => other.write(out),
-    }
-}
-
-fn write_pretty(value: &Json, level: usize, out: &mut String) {
-    let line = |level: usize, out: &mut String| {
+/// Writes a value with indented lines from a level on, or else without any space.
+fn write_laid_out(value: &Json, level: Option<usize>, out: &mut String) {
+    let line = |level: Option<usize>, out: &mut String| {
+        let Some(level) = level else { return };
         watchdog::progress(level);
         out.push('\n');
         out.push_str(&"    ".repeat(level));
     };
+    let inner = level.map(|level| level + 1);
     match value {
         Json::Array(items) => {
             out.push('[');
             for (i, item) in items.iter().enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
-                line(level + 1, out);
-                write_pretty(&item.value, level + 1, out);
+                line(inner, out);
+                write_laid_out(&item.value, inner, out);
             }
             line(level, out);
             out.push(']');
@@ -405,10 +383,10 @@ fn write_pretty(value: &Json, level: usize, out: &mut String) {
             out.push('{');
             for (i, (key, node)) in pairs.iter().enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
-                line(level + 1, out);
+                line(inner, out);
                 write_string(key, out);
-                out.push_str(": ");
-                write_pretty(&node.value, level + 1, out);
+                out.push_str(if level.is_some() { ": " } else { ":" });
+                write_laid_out(&node.value, inner, out);
             }
             line(level, out);
             out.push('}');

@@ -17,7 +17,6 @@ use crate::cast::of_number;
 use crate::operators::{check_float, float_arg, number_arg};
 use crate::registry::Registry;
 use crate::resolve;
-use crate::text::strings::int;
 
 macro_rules! float_function {
     ($f:expr) => {
@@ -37,25 +36,13 @@ pub(crate) fn define(all: &mut Registry) {
     let floor: Evaluator = |call, v| whole(call, v, f64::floor, |n| n.whole(false));
     all.rule("floor", resolve::of_operator, floor);
     all.add(["floor(float8) float8", "floor(numeric) numeric"], floor);
-    let round: Evaluator = |call, v| {
-        let n = digits(v)?;
-        match call.ret {
-            PgType::Float8 => Ok(Datum::Float8(float_arg(call, v, 0)?.round_ties_even())),
-            ty => of_number(number_arg(call, v, 0)?.round(n)?, ty),
-        }
-    };
+    let round: Evaluator = |call, v| whole(call, v, f64::round_ties_even, |n| n.round(digits(v)?));
     all.rule("round", resolve::of_operator, round);
     all.add(
         ["round(float8) float8", "round(numeric) numeric", "round(numeric, int4) numeric"],
         round,
     );
-    let trunc: Evaluator = |call, v| {
-        let n = digits(v)?;
-        match call.ret {
-            PgType::Float8 => Ok(Datum::Float8(float_arg(call, v, 0)?.trunc())),
-            ty => of_number(number_arg(call, v, 0)?.trunc(n)?, ty),
-        }
-    };
+    let trunc: Evaluator = |call, v| whole(call, v, f64::trunc, |n| n.trunc(digits(v)?));
     all.rule("trunc", resolve::of_operator, trunc);
     all.add(
         ["trunc(float8) float8", "trunc(numeric) numeric", "trunc(numeric, int4) numeric"],
@@ -85,7 +72,7 @@ fn define_arithmetic(all: &mut Registry) {
         of_number(a.whole_quotient(&b)?, call.ret)
     });
     all.add("pg_fit_numeric(numeric, int4, int4) numeric", |call, v| {
-        let (precision, scale) = (int(&v[1])?.clamp(1, 1000), int(&v[2])?.clamp(-1000, 1000));
+        let (precision, scale) = (v[1].int()?.clamp(1, 1000), v[2].int()?.clamp(-1000, 1000));
         of_number(number_arg(call, v, 0)?, PgType::Wide(precision as u16, scale as i16))
     });
     all.add("pi() float8", |_, _| Ok(Datum::Float8(std::f64::consts::PI)));
@@ -127,7 +114,7 @@ fn greatest_divisor(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static
         let (a, b) = (number_arg(call, v, 0)?, number_arg(call, v, 1)?);
         return of_number(common_divisor(a.clone(), b.clone())?.round(scale_of(&a, &b))?, call.ret);
     }
-    let divisor = gcd(int(&v[0])?.unsigned_abs(), int(&v[1])?.unsigned_abs());
+    let divisor = gcd(v[0].int()?.unsigned_abs(), v[1].int()?.unsigned_abs());
     fit(i64::try_from(divisor).ok(), call.ret)
 }
 
@@ -143,7 +130,7 @@ fn least_multiple(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>>
         let multiple = if below { multiple.neg() } else { multiple };
         return of_number(multiple.round(scale_of(&a, &b))?, call.ret);
     }
-    let (a, b) = (int(&v[0])?.unsigned_abs(), int(&v[1])?.unsigned_abs());
+    let (a, b) = (v[0].int()?.unsigned_abs(), v[1].int()?.unsigned_abs());
     let divisor = gcd(a, b);
     if divisor == 0 {
         return Ok(Datum::Int(0));
@@ -189,7 +176,7 @@ fn define_trigonometry(all: &mut Registry) {
 
 fn digits(v: &[Datum<'_>]) -> SqlResult<i32> {
     match v.get(1) {
-        Some(n) => Ok(int(n)?.clamp(-131_073, quorate_types::numeric::SCALE_MAX.into()) as i32),
+        Some(n) => Ok(n.int()?.clamp(-131_073, quorate_types::numeric::SCALE_MAX.into()) as i32),
         None => Ok(0),
     }
 }
@@ -215,7 +202,7 @@ fn whole(
     call: &Call<'_>,
     v: &[Datum<'_>],
     float: fn(f64) -> f64,
-    exact: fn(&Numeric) -> SqlResult<Numeric>,
+    exact: impl Fn(&Numeric) -> SqlResult<Numeric>,
 ) -> SqlResult<Datum<'static>> {
     match call.ret {
         PgType::Float8 => Ok(Datum::Float8(float(float_arg(call, v, 0)?))),
@@ -312,7 +299,7 @@ fn digits_shown(call: &Call<'_>, v: &[Datum<'_>], least: bool) -> SqlResult<Datu
 const FACTORIAL_MAX: i64 = 32_177;
 
 fn factorial(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let n = int(&v[0])?;
+    let n = v[0].int()?;
     if n < 0 {
         let message = "factorial of a negative number is undefined";
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
@@ -329,7 +316,7 @@ fn factorial(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 fn width_bucket(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let wrong =
         |message: &str| Err(SqlError::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET, message));
-    let count = int(&v[3])?;
+    let count = v[3].int()?;
     if count <= 0 {
         return wrong("count must be greater than zero");
     }

@@ -16,24 +16,6 @@ use crate::ranges;
 use crate::registry::{REGISTRY, Signature};
 use crate::resolve::common::{Choice, choose, common_type};
 
-/// Types whose names are functions too: `date(x)` is `x::date`.
-const CASTS: &[&str] = &[
-    "bool",
-    "bpchar",
-    "bytea",
-    "date",
-    "float4",
-    "float8",
-    "int2",
-    "int4",
-    "int8",
-    "name",
-    "oid",
-    "text",
-    "timestamptz",
-    "uuid",
-];
-
 /// The types of a call of one of our functions, operators included.
 pub fn function(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
     let has_simple = args.iter().any(|arg| matches!(arg.ty, PgType::Simple(_)));
@@ -92,18 +74,15 @@ pub fn undefined_operator(op: &str, args: &[Arg]) -> SqlError {
 /// The error of a call that several functions or operators fit.
 pub(crate) fn not_unique(name: &str, args: &[Arg]) -> SqlError {
     let types: Vec<&str> = args.iter().map(|a| a.ty.sql_name()).collect();
-    let (kind, call) = match (names::operator_symbol(name), types.as_slice()) {
-        ("", _) => ("function", format!("{name}({})", types.join(", "))),
-        (op, [one]) => ("operator", format!("{op} {one}")),
-        (op, both) => ("operator", both.join(&format!(" {op} "))),
+    let op = names::operator_symbol(name);
+    let message = match (op, types.as_slice()) {
+        ("", _) => format!("function {name}({}) is not unique", types.join(", ")),
+        (_, [one]) => format!("operator is not unique: {op} {one}"),
+        (_, both) => format!("operator is not unique: {}", both.join(&format!(" {op} "))),
     };
-    let message = match kind {
-        "function" => format!("function {call} is not unique"),
-        _ => format!("operator is not unique: {call}"),
-    };
-    let (mention, text) = match names::operator_symbol(name) {
-        "" => (Mention::Function, name),
-        symbol => (Mention::Operator, symbol),
+    let (kind, mention, text) = match op {
+        "" => ("function", Mention::Function, name),
+        _ => ("operator", Mention::Operator, op),
     };
     SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).about(mention, text).with_hint(format!(
         "Could not choose a best candidate {kind}. You might need to add explicit type casts."
@@ -224,27 +203,25 @@ pub(crate) fn of_any_types(name: &'static str, args: &[Arg]) -> SqlResult<Option
         ("num_nulls" | "num_nonnulls", args) if !args.is_empty() => {
             all(args.iter().map(string_or_own).collect(), PgType::Int4)
         }
-        (name, [a]) if CASTS.contains(&name) => {
-            let to =
-                if name == "bpchar" { Some(PgType::Char(None)) } else { PgType::by_name(name) };
-            match to.filter(|to| allowed(a.ty, *to).is_some()) {
-                Some(to) => all(vec![if a.ty == PgType::Unknown { to } else { a.ty }], to),
-                None => Ok(None),
-            }
-        }
         ("pg_typeof", [a]) => all(vec![a.ty], PgType::RegType),
         ("pg_key", [a]) => {
             let ret = match a.ty {
-                PgType::Numeric(_) | PgType::Jsonb | PgType::Array(_) => PgType::Bytea,
-                PgType::Simple(simple) if simple.has_key() => PgType::Bytea,
+                PgType::Numeric(_) | PgType::Jsonb => PgType::Bytea,
                 PgType::Char(_) => PgType::Text,
-                PgType::Interval => PgType::Numeric(Some((38, 0))),
                 other => other,
             };
             all(vec![a.ty], ret)
         }
         _ => Ok(None),
     }
+}
+
+/// The rule for the types whose names are functions too: `date(x)` is `x::date`.
+pub(crate) fn of_cast(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
+    let to = if name == "bpchar" { Some(PgType::Char(None)) } else { PgType::by_name(name) };
+    let ([arg], Some(ret)) = (args, to) else { return Ok(None) };
+    let from = if arg.ty == PgType::Unknown { ret } else { arg.ty };
+    Ok(allowed(from, ret).map(|_| Resolved { args: vec![from], ret }))
 }
 
 /// The number that a literal holds, as an integer or as text.
@@ -375,10 +352,7 @@ fn numbers(name: &'static str, l: PgType, r: PgType) -> Option<Resolved> {
                 return same(PgType::Numeric(None));
             };
             match name {
-                "pg_div" => {
-                    let any = PgType::Numeric(None);
-                    Some(Resolved { args: vec![any, any], ret: any })
-                }
+                "pg_div" => same(PgType::Numeric(None)),
                 "pg_mul" => exact_or_any(l, r, (digits(l) + digits(r), s + t)),
                 "pg_mod" => exact_or_any(l, r, (whole(l).max(whole(r)) + s.max(t), s.max(t))),
                 _ => exact_or_any(l, r, (whole(l).max(whole(r)) + s.max(t) + 1, s.max(t))),

@@ -131,16 +131,12 @@ fn combined(query: &Query) -> SqlResult<Datum<'static>> {
     Ok(of_string(text))
 }
 
-fn bytes<'a>(value: &'a Datum<'_>) -> SqlResult<&'a [u8]> {
-    Ok(string(value)?.as_bytes())
-}
-
 fn vector_of(value: &Datum<'_>) -> SqlResult<Vector> {
-    vector(bytes(value)?)
+    vector(value.bytes()?)
 }
 
 fn query_of(value: &Datum<'_>) -> SqlResult<Query> {
-    query(bytes(value)?)
+    query(value.bytes()?)
 }
 
 /// The texts of an argument that is an array, without its NULLs.

@@ -1,13 +1,10 @@
 //! Functions of `bytea`: encodings of text, single bytes and bits, hashes.
 
-use std::borrow::Cow;
-
 use quorate_types::encodings::TextEncoding;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use sha2::Digest;
 
-use super::strings::{bytes, int};
 use crate::call::Call;
 use crate::cast::{of_string, string};
 use crate::registry::Registry;
@@ -20,47 +17,47 @@ pub(crate) fn define(all: &mut Registry) {
         convert_to(call, &[convert_from(call, v)?, v[2].clone()])
     });
     all.add("sha224(bytea) bytea", |_, v| {
-        Ok(of_bytes(sha2::Sha224::digest(bytes(&v[0])?).to_vec()))
+        Ok(Datum::from(sha2::Sha224::digest(v[0].bytes()?).to_vec()))
     });
     all.add("sha256(bytea) bytea", |_, v| {
-        Ok(of_bytes(sha2::Sha256::digest(bytes(&v[0])?).to_vec()))
+        Ok(Datum::from(sha2::Sha256::digest(v[0].bytes()?).to_vec()))
     });
     all.add("sha384(bytea) bytea", |_, v| {
-        Ok(of_bytes(sha2::Sha384::digest(bytes(&v[0])?).to_vec()))
+        Ok(Datum::from(sha2::Sha384::digest(v[0].bytes()?).to_vec()))
     });
     all.add("sha512(bytea) bytea", |_, v| {
-        Ok(of_bytes(sha2::Sha512::digest(bytes(&v[0])?).to_vec()))
+        Ok(Datum::from(sha2::Sha512::digest(v[0].bytes()?).to_vec()))
     });
     all.add("bit_count(bytea) int8", |_, v| {
-        let ones = bytes(&v[0])?.iter().map(|byte| i64::from(byte.count_ones())).sum();
+        let ones = v[0].bytes()?.iter().map(|byte| i64::from(byte.count_ones())).sum();
         Ok(Datum::Int(ones))
     });
     all.add("get_byte(bytea, int4) int4", |_, v| {
-        let all = bytes(&v[0])?;
+        let all = v[0].bytes()?;
         Ok(Datum::Int(i64::from(all[place(v, all.len())?])))
     });
     all.add("get_bit(bytea, int8) int4", |_, v| {
-        let all = bytes(&v[0])?;
+        let all = v[0].bytes()?;
         let at = place(v, all.len() * 8)?;
         Ok(Datum::Int(i64::from(all[at / 8] >> (at % 8) & 1)))
     });
     all.add("set_byte(bytea, int4, int4) bytea", |_, v| {
-        let mut all = bytes(&v[0])?.to_vec();
+        let mut all = v[0].bytes()?.to_vec();
         let at = place(v, all.len())?;
         // Only what fits into a byte counts.
-        all[at] = int(&v[2])? as u8;
-        Ok(of_bytes(all))
+        all[at] = v[2].int()? as u8;
+        Ok(Datum::from(all))
     });
     all.add("set_bit(bytea, int8, int4) bytea", |_, v| {
-        let mut all = bytes(&v[0])?.to_vec();
+        let mut all = v[0].bytes()?.to_vec();
         let at = place(v, all.len() * 8)?;
         let bit = 1 << (at % 8);
-        match int(&v[2])? {
+        match v[2].int()? {
             0 => all[at / 8] &= !bit,
             1 => all[at / 8] |= bit,
             _ => return Err(invalid("new bit must be 0 or 1")),
         }
-        Ok(of_bytes(all))
+        Ok(Datum::from(all))
     });
 }
 
@@ -68,13 +65,9 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn of_bytes(value: Vec<u8>) -> Datum<'static> {
-    Datum::Bytes(Cow::Owned(value))
-}
-
 /// The place in the second argument, of so many.
 fn place(v: &[Datum<'_>], places: usize) -> SqlResult<usize> {
-    let at = int(&v[1])?;
+    let at = v[1].int()?;
     usize::try_from(at).ok().filter(|at| *at < places).ok_or_else(|| {
         let last = i64::try_from(places).unwrap_or(i64::MAX) - 1;
         let message = format!("index {at} out of valid range, 0..{last}");
@@ -92,11 +85,11 @@ fn encoding(name: &str, side: &str) -> SqlResult<TextEncoding> {
 
 fn convert_to(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let encoding = encoding(string(&v[1])?, "destination")?;
-    Ok(of_bytes(encoding.encode(string(&v[0])?)?.into_owned()))
+    Ok(Datum::from(encoding.encode(string(&v[0])?)?.into_owned()))
 }
 
 fn convert_from(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let value = bytes(&v[0])?;
+    let value = v[0].bytes()?;
     let encoding = encoding(string(&v[1])?, "source")?;
     let text = match encoding.is_utf8() {
         true => match std::str::from_utf8(value) {

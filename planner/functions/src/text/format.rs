@@ -10,7 +10,6 @@ use quorate_types::keyenc::Datum;
 use quorate_types::template::{DAYS, Field, Piece, ROMAN, Strictness, pieces, read};
 use quorate_types::{PgType, zone};
 
-use super::strings::int;
 use crate::call::Call;
 use crate::cast::{of_string, string};
 use crate::registry::Registry;
@@ -36,7 +35,7 @@ pub(crate) fn define(all: &mut Registry) {
                 Ok(Datum::Null)
             }
             PgType::Date | PgType::Timestamp | PgType::TimestampTz => {
-                let shown = show(call, int(&v[0])?, string(&v[1])?)?;
+                let shown = show(call, v[0].int()?, string(&v[1])?)?;
                 Ok(shown.map_or(Datum::Null, of_string))
             }
             PgType::Interval => show_interval(&v[0], string(&v[1])?).map(of_string),

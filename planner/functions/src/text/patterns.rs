@@ -7,7 +7,6 @@ use quorate_types::pattern::{Groups, Options, Pattern};
 use quorate_types::watchdog::Reported as _;
 use quorate_types::{PgType, watchdog};
 
-use super::strings::int;
 use crate::call::{Call, of_string, string};
 use crate::registry::Registry;
 
@@ -179,7 +178,7 @@ fn flagged(
 
 /// A number of at least 1; 1 if it is not there.
 fn positive(v: &[Datum<'_>], at: usize, name: &str) -> SqlResult<usize> {
-    let n = v.get(at).map(int).transpose()?.unwrap_or(1);
+    let n = v.get(at).map(Datum::int).transpose()?.unwrap_or(1);
     match usize::try_from(n) {
         Ok(n) if n > 0 => Ok(n),
         _ => Err(invalid(format!("invalid value for parameter \"{name}\": {n}"))),
@@ -229,7 +228,7 @@ fn nth(
     name: &str,
 ) -> SqlResult<Option<(usize, usize)>> {
     let (start, wanted) = (positive(v, 2, "start")?, positive(v, 3, "n")?);
-    let group = v.get(group).map(int).transpose()?.unwrap_or(0);
+    let group = v.get(group).map(Datum::int).transpose()?.unwrap_or(0);
     let group = usize::try_from(group)
         .map_err(|_| invalid(format!("invalid value for parameter \"subexpr\": {group}")))?;
     let (pattern, _) = flagged(v, options, Some(name))?;
@@ -243,7 +242,7 @@ fn nth(
 
 /// `regexp_instr`: the number of the character where a match begins, or of the one after it.
 fn place(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let after = match v.get(4).map(int).transpose()?.unwrap_or(0) {
+    let after = match v.get(4).map(Datum::int).transpose()?.unwrap_or(0) {
         0 => false,
         1 => true,
         other => {
@@ -264,7 +263,7 @@ fn replace(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let (pattern, all) = flagged(v, if by_place { 5 } else { 3 }, None)?;
     let start = if by_place { positive(v, 3, "start")? } else { 1 };
     let wanted = match v.get(4) {
-        Some(n) => match int(n)? {
+        Some(n) => match n.int()? {
             n if n < 0 => return Err(invalid(format!("invalid value for parameter \"n\": {n}"))),
             n => usize::try_from(n).unwrap_or(usize::MAX),
         },

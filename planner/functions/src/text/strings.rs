@@ -32,15 +32,15 @@ pub(crate) fn define(all: &mut Registry) {
                 let document = quorate_types::simple::search::vector(string(&v[0])?.as_bytes())?;
                 Ok(Datum::Int(document.entries().len() as i64))
             }
-            quorate_types::PgType::Bytea => Ok(count(bytes(&v[0])?.len())),
+            quorate_types::PgType::Bytea => Ok(count(v[0].bytes()?.len())),
             _ => Ok(count(string(&v[0])?.chars().count())),
         },
     );
-    let octet_length: Evaluator = |_, v| Ok(count(bytes(&v[0])?.len()));
+    let octet_length: Evaluator = |_, v| Ok(count(v[0].bytes()?.len()));
     all.rule("octet_length", resolve::of_any_types, octet_length);
     all.add(["octet_length(text) int4", "octet_length(bytea) int4"], octet_length);
     all.add(["bit_length(text) int4", "bit_length(bytea) int4"], |_, v| {
-        Ok(count(bytes(&v[0])?.len() * 8))
+        Ok(count(v[0].bytes()?.len() * 8))
     });
     all.add(
         [
@@ -78,10 +78,10 @@ pub(crate) fn define(all: &mut Registry) {
 fn define_conversions(all: &mut Registry) {
     all.add("chr(int4) text", chr);
     all.add(["md5(text) text", "md5(bytea) text"], |_, v| {
-        Ok(of_string(hex::encode(md5::Md5::digest(bytes(&v[0])?))))
+        Ok(of_string(hex::encode(md5::Md5::digest(v[0].bytes()?))))
     });
     all.add(["to_hex(int4) text", "to_hex(int8) text"], |call, v| {
-        let n = int(&v[0])?;
+        let n = v[0].int()?;
         Ok(of_string(match call.types[0] {
             quorate_types::PgType::Int8 => format!("{n:x}"),
             _ => format!("{:x}", n as i32),
@@ -112,7 +112,6 @@ fn define_conversions(all: &mut Registry) {
     all.rule("concat_ws stable nonstrict", resolve::of_any_types, concat_ws);
     all.rule("format stable nonstrict", resolve::of_any_types, format_text);
     all.add("format_type(oid, int4) text stable nonstrict", shown_type);
-    // What is stored is what is shown.
 }
 
 fn define_unicode(all: &mut Registry) {
@@ -129,35 +128,19 @@ fn define_unicode(all: &mut Registry) {
     all.add(["parse_ident(text) text[]", "parse_ident(text, bool) text[]"], |_, v| {
         super::unicode::identifiers(v)
     });
-    all.add("pg_size_pretty(int8) text", |_, v| Ok(of_string(size_pretty(int(&v[0])?))));
+    all.add("pg_size_pretty(int8) text", |_, v| Ok(of_string(size_pretty(v[0].int()?))));
 }
 
 fn count(n: usize) -> Datum<'static> {
     Datum::Int(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
-/// The bytes of a string or `bytea`.
-pub fn bytes<'a>(value: &'a Datum<'_>) -> SqlResult<&'a [u8]> {
-    match value {
-        Datum::Bytes(b) => Ok(b),
-        other => Err(SqlError::internal(format!("{other:?} is no string"))),
-    }
-}
-
-/// An integer argument.
-pub fn int(value: &Datum<'_>) -> SqlResult<i64> {
-    match value {
-        Datum::Int(n) => Ok(*n),
-        other => Err(SqlError::internal(format!("{other:?} is no integer"))),
-    }
-}
-
 /// The bounds `[start, end)` of a substring, counted from 0, before they are cut to the value.
 fn bounds(v: &[Datum<'_>]) -> SqlResult<(i64, i64)> {
-    let start = int(&v[1])?;
+    let start = v[1].int()?;
     let end = match v.get(2) {
         Some(length) => {
-            let length = int(length)?;
+            let length = length.int()?;
             if length < 0 {
                 return Err(SqlError::new(
                     SqlState::SUBSTRING_ERROR,
@@ -179,7 +162,7 @@ fn substring(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let length = usize::try_from((end - start).max(0)).unwrap_or(usize::MAX);
     let start = usize::try_from(start).unwrap_or(usize::MAX);
     if call.ret == quorate_types::PgType::Bytea {
-        let all = bytes(&v[0])?;
+        let all = v[0].bytes()?;
         let part: Vec<u8> = all.iter().skip(start).take(length).copied().collect();
         return Ok(Datum::Bytes(Cow::Owned(part)));
     }
@@ -278,7 +261,7 @@ fn translate(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 /// `left` and `right`: a negative count is how many to leave out at the other end.
 fn cut(v: &[Datum<'_>], left: bool) -> SqlResult<Datum<'static>> {
     let value = string(&v[0])?;
-    let n = int(&v[1])?;
+    let n = v[1].int()?;
     let all = i64::try_from(value.chars().count()).unwrap_or(i64::MAX);
     let take = if n < 0 { (all + n).max(0) } else { n.min(all) };
     let take = usize::try_from(take).unwrap_or(0);
@@ -297,7 +280,7 @@ pub fn check_size(bytes: usize) -> SqlResult<()> {
 
 fn pad(v: &[Datum<'_>], left: bool) -> SqlResult<Datum<'static>> {
     let value = string(&v[0])?;
-    let length = usize::try_from(int(&v[1])?.max(0)).unwrap_or(0);
+    let length = usize::try_from(v[1].int()?.max(0)).unwrap_or(0);
     let fill = v.get(2).map_or(Ok(" "), string)?;
     check_size(length.saturating_mul(4))?;
     let have = value.chars().count();
@@ -311,14 +294,14 @@ fn pad(v: &[Datum<'_>], left: bool) -> SqlResult<Datum<'static>> {
 }
 
 fn repeat(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let times = usize::try_from(int(&v[1])?.max(0)).unwrap_or(0);
+    let times = usize::try_from(v[1].int()?.max(0)).unwrap_or(0);
     let value = string(&v[0])?;
     check_size(value.len().saturating_mul(times))?;
     Ok(of_string(value.repeat(times)))
 }
 
 fn split_part(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (value, by, n) = (string(&v[0])?, string(&v[1])?, int(&v[2])?);
+    let (value, by, n) = (string(&v[0])?, string(&v[1])?, v[2].int()?);
     if n == 0 {
         return Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
@@ -332,7 +315,7 @@ fn split_part(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 }
 
 fn chr(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let n = int(&v[0])?;
+    let n = v[0].int()?;
     let error = |message: &str| SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message);
     if n == 0 {
         return Err(error("null character not permitted"));
@@ -367,9 +350,9 @@ fn quote_ident(value: &str) -> String {
 }
 
 fn overlay(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (value, by, start) = (string(&v[0])?, string(&v[1])?, int(&v[2])?);
+    let (value, by, start) = (string(&v[0])?, string(&v[1])?, v[2].int()?);
     let length = match v.get(3) {
-        Some(n) => int(n)?,
+        Some(n) => n.int()?,
         None => i64::try_from(by.chars().count()).unwrap_or(i64::MAX),
     };
     if start <= 0 {
@@ -418,7 +401,7 @@ fn unknown_encoding(name: &str) -> SqlError {
 }
 
 fn encode(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let value = bytes(&v[0])?;
+    let value = v[0].bytes()?;
     match string(&v[1])?.to_lowercase().as_str() {
         "hex" => Ok(of_string(hex::encode(value))),
         "base64" => Ok(of_string(super::base64::encode(value))),

@@ -16,7 +16,6 @@ use crate::call::Call;
 use crate::cast::{float, of_number, string};
 use crate::registry::Registry;
 use crate::resolve;
-use crate::text::strings::int;
 
 /// Names of units, each after the one it is called here. More letters than ten do not count.
 const UNITS: &[(&str, &[&str])] = &[
@@ -44,22 +43,8 @@ const UNITS: &[(&str, &[&str])] = &[
     ("julian", &["julian", "jd", "j"]),
 ];
 
-/// Units that times are cut to.
-const CUTS: &[&str] = &[
-    "microsecond",
-    "millisecond",
-    "second",
-    "minute",
-    "hour",
-    "day",
-    "week",
-    "month",
-    "quarter",
-    "year",
-    "decade",
-    "century",
-    "millennium",
-];
+/// Times are cut to so many of the first [`UNITS`].
+const CUT_UNITS: usize = 13;
 
 /// The unit that a text names.
 fn unit_of(text: &str, ty: PgType) -> SqlResult<&'static str> {
@@ -160,7 +145,7 @@ fn define_conversions(all: &mut Registry) {
             if let Datum::Interval(_) = &v[0] {
                 return Ok(Datum::Bool(true));
             }
-            let n = int(&v[0])?;
+            let n = v[0].int()?;
             let extremes = match call.types[0] {
                 PgType::Date => [i64::from(i32::MIN), i64::from(i32::MAX)],
                 _ => [i64::MIN, i64::MAX],
@@ -188,7 +173,7 @@ fn date_trunc(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     }
     let text = string(&v[0])?;
     let unit = unit_of(text, call.ret)?;
-    if !CUTS.contains(&unit) {
+    if UNITS[..CUT_UNITS].iter().all(|(known, _)| *known != unit) {
         return Err(match unit.starts_with("timezone") {
             true => unfit_unit(text, call.ret),
             false => unknown_unit(text, call.ret),
@@ -197,7 +182,7 @@ fn date_trunc(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if let Datum::Interval(value) = &v[1] {
         return Ok(Datum::Interval(trunc_interval(unit, *value)?));
     }
-    let micros = int(&v[1])?;
+    let micros = v[1].int()?;
     if call.ret == PgType::TimestampTz {
         let zone = match v.get(2) {
             Some(name) => Zone::of_text(string(name)?)?,
@@ -277,7 +262,7 @@ fn field(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Option<Numeric>> {
     if let Datum::Interval(value) = &v[1] {
         return interval_field(unit, *value).ok_or_else(unfit).map(Some);
     }
-    let raw = int(&v[1])?;
+    let raw = v[1].int()?;
     let (first, last) = match ty {
         PgType::Date => (i64::from(i32::MIN), i64::from(i32::MAX)),
         _ => (i64::MIN, i64::MAX),
@@ -328,13 +313,7 @@ fn day_field(unit: &str, days: i64) -> Option<i64> {
         "day" => day,
         "quarter" => (month - 1) / 3 + 1,
         "dow" => weekday,
-        "isodow" => {
-            if weekday == 0 {
-                7
-            } else {
-                weekday
-            }
-        }
+        "isodow" => (weekday + 6) % 7 + 1,
         "doy" => days - days_from_civil(year, 1, 1) + 1,
         "week" => iso_week(days).1,
         "isoyear" => match iso_week(days).0 {
@@ -343,20 +322,10 @@ fn day_field(unit: &str, days: i64) -> Option<i64> {
             year => year,
         },
         "decade" => year.div_euclid(10),
-        "century" => {
-            if year > 0 {
-                (year + 99) / 100
-            } else {
-                (year - 100) / 100
-            }
-        }
-        "millennium" => {
-            if year > 0 {
-                (year + 999) / 1000
-            } else {
-                (year - 1000) / 1000
-            }
-        }
+        "century" if year > 0 => (year + 99) / 100,
+        "century" => (year - 100) / 100,
+        "millennium" if year > 0 => (year + 999) / 1000,
+        "millennium" => (year - 1000) / 1000,
         _ => return None,
     })
 }
@@ -401,7 +370,7 @@ fn interval_field(unit: &str, value: Interval) -> Option<Numeric> {
 }
 
 fn make_date(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (year, month, day) = (int(&v[0])?, int(&v[1])?, int(&v[2])?);
+    let (year, month, day) = (v[0].int()?, v[1].int()?, v[2].int()?);
     let wrong = || {
         SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
@@ -418,7 +387,7 @@ fn make_date(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 }
 
 fn make_time(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (hour, minute, seconds) = (int(&v[0])?, int(&v[1])?, float(&v[2], PgType::Float8)?);
+    let (hour, minute, seconds) = (v[0].int()?, v[1].int()?, float(&v[2], PgType::Float8)?);
     let inside = (0..24).contains(&hour) && (0..60).contains(&minute);
     let midnight = (hour, minute) == (24, 0) && seconds == 0.0;
     if !(inside && (0.0..=60.0).contains(&seconds) || midnight) {
@@ -482,7 +451,7 @@ fn at_time_zone(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         }
         name => Zone::of_text(string(name)?)?,
     };
-    let time = int(&v[1])?;
+    let time = v[1].int()?;
     Ok(Datum::Int(match call.ret {
         PgType::Timestamp => there.local(time),
         _ => there.instant(time)?,
@@ -490,10 +459,8 @@ fn at_time_zone(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 }
 
 fn make_timestamp(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let Datum::Int(days) = make_date(call, v)? else {
-        return Err(SqlError::internal("a date is a number of days"));
-    };
-    let (hour, minute) = (int(&v[3])?, int(&v[4])?);
+    let days = make_date(call, v)?.int()?;
+    let (hour, minute) = (v[3].int()?, v[4].int()?);
     let second = crate::operators::float_arg(call, v, 5)?;
     let inside =
         (0..=24).contains(&hour) && (0..60).contains(&minute) && (0.0..=60.0).contains(&second);
@@ -510,7 +477,7 @@ fn make_timestamp(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>>
 
 /// `make_timestamptz`: a local time in the session's zone or a named one.
 fn make_timestamptz(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let local = int(&make_timestamp(call, v)?)?;
+    let local = make_timestamp(call, v)?.int()?;
     let there = match v.get(6) {
         Some(name) => {
             let name = string(name)?;
@@ -527,7 +494,7 @@ fn make_timestamptz(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static
 fn make_interval(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     // PostgreSQL wraps around on overflow.
     let range = || SqlError::unsupported("an interval this long");
-    let parts = v[..6].iter().map(int).collect::<SqlResult<Vec<_>>>()?;
+    let parts = v[..6].iter().map(Datum::int).collect::<SqlResult<Vec<_>>>()?;
     let seconds = crate::operators::float_arg(call, v, 6)?;
     let micros = (seconds * SECOND as f64).round_ties_even();
     if !micros.is_finite() || micros.abs() >= i64::MAX as f64 {
@@ -546,7 +513,7 @@ fn date_bin(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let Datum::Interval(stride) = &v[0] else {
         return Err(SqlError::internal("an interval expected"));
     };
-    let (time, origin) = (int(&v[1])?, int(&v[2])?);
+    let (time, origin) = (v[1].int()?, v[2].int()?);
     let wrong = |message: &str| Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
     if time == i64::MAX || time == i64::MIN {
         return Ok(Datum::Int(time));
@@ -577,7 +544,7 @@ fn age(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         PgType::TimestampTz => zone::current().local(value),
         _ => value,
     };
-    let (a, b) = (int(&v[0])?, int(&v[1])?);
+    let (a, b) = (v[0].int()?, v[1].int()?);
     if [a, b].iter().any(|t| *t == i64::MAX || *t == i64::MIN) {
         return Err(SqlError::unsupported("age of an infinite time"));
     }
@@ -624,12 +591,15 @@ fn justify(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         months += days / 30;
         days %= 30;
     }
-    if all && months > 0 && (days < 0 || (days == 0 && micros < 0)) {
-        days += 30;
-        months -= 1;
-    } else if all && months < 0 && (days > 0 || (days == 0 && micros > 0)) {
-        days -= 30;
-        months += 1;
+    if call.name != "justify_hours" {
+        let rest = if all && days == 0 { micros } else { days };
+        if months > 0 && rest < 0 {
+            days += 30;
+            months -= 1;
+        } else if months < 0 && rest > 0 {
+            days -= 30;
+            months += 1;
+        }
     }
     if call.name != "justify_days" {
         if days > 0 && micros < 0 {
@@ -638,15 +608,6 @@ fn justify(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         } else if days < 0 && micros > 0 {
             micros -= DAY;
             days += 1;
-        }
-    }
-    if call.name == "justify_days" {
-        if months > 0 && days < 0 {
-            days += 30;
-            months -= 1;
-        } else if months < 0 && days > 0 {
-            days -= 30;
-            months += 1;
         }
     }
     Ok(Datum::Interval(Interval { months: narrow(months)?, days: narrow(days)?, micros }))
