@@ -62,9 +62,7 @@ pub enum BackupCommand {
 /// Parses what follows `BACKUP`.
 pub(crate) fn backup(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
     let tables = tables(r)?;
-    if !r.take("into") {
-        return Err(r.error());
-    }
+    r.expect_word("into")?;
     let changes = r.take("latest");
     if changes && !r.take("in") {
         return Err(r.error());
@@ -99,9 +97,7 @@ pub(crate) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
     } else {
         Restored::All
     };
-    if !r.take("from") {
-        return Err(r.error());
-    }
+    r.expect_word("from")?;
     let url = url(r)?;
     let as_of = r.as_of()?;
     let differences = match r.take("with") {

@@ -132,9 +132,7 @@ pub(crate) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     }
     if r.take_all(&["leader", "from", "table"]) {
         let table = r.object()?;
-        if !r.take_all(&["for", "values"]) {
-            return Err(r.error());
-        }
+        r.expect_words(&["for", "values"])?;
         return Ok(Some(ClusterCommand::ShowLeader(table, split::row(r)?)));
     }
     if r.take("jobs") {
@@ -181,9 +179,7 @@ pub(crate) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     if r.take_all(&["replace", "replica", "on", "node"]) {
         return Ok(Some(ClusterCommand::ReplaceReplica { range, node: number(r)? }));
     }
-    if !r.take_all(&["relocate", "to"]) {
-        return Err(r.error());
-    }
+    r.expect_words(&["relocate", "to"])?;
     // The brackets are optional, because a shell would need them quoted.
     let in_brackets = r.take_token(&Token::LParen);
     let mut nodes = Vec::new();

@@ -128,9 +128,7 @@ fn of_transaction(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Statement
             StatementKind::Begin(modes(r)?)
         }
         "start" => {
-            if !r.take("transaction") {
-                return Err(r.error());
-            }
+            r.expect_word("transaction")?;
             StatementKind::Begin(modes(r)?)
         }
         "commit" | "rollback" if r.take("prepared") => {

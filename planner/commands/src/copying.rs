@@ -80,14 +80,9 @@ fn of_server(r: &mut Reader<'_>, from: bool) -> SqlError {
 }
 
 fn names(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
-    let mut names = vec![r.name()?];
-    while r.take_token(&Token::Comma) {
-        names.push(r.name()?);
-    }
-    match r.take_token(&Token::RParen) {
-        true => Ok(names),
-        false => Err(r.error()),
-    }
+    let names = r.separated(Reader::name)?;
+    r.expect_token(&Token::RParen)?;
+    Ok(names)
 }
 
 /// A text, word or number.
@@ -117,9 +112,7 @@ fn in_brackets(r: &mut Reader<'_>, options: &mut Unsettled) -> SqlResult<()> {
         if r.take_token(&Token::RParen) {
             return Ok(());
         }
-        if !r.take_token(&Token::Comma) {
-            return Err(r.error());
-        }
+        r.expect_token(&Token::Comma)?;
     }
 }
 
@@ -146,10 +139,7 @@ fn in_words(r: &mut Reader<'_>, options: &mut Unsettled) -> SqlResult<()> {
             if r.take_token(&Token::Mul) {
                 (name, Given::Star)
             } else {
-                let mut columns = vec![r.name()?];
-                while r.take_token(&Token::Comma) {
-                    columns.push(r.name()?);
-                }
+                let columns = r.separated(Reader::name)?;
                 (name, Given::Names(columns))
             }
         } else {

@@ -73,9 +73,7 @@ fn declare(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
             break;
         }
     }
-    if !r.take("cursor") {
-        return Err(r.error());
-    }
+    r.expect_word("cursor")?;
     let holds = r.take_all(&["with", "hold"]);
     let _ = r.take_all(&["without", "hold"]);
     if !r.take("for") || r.peek().is_none() {

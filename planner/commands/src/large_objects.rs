@@ -7,21 +7,6 @@ use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
-fn separated<'a, T>(
-    r: &mut Reader<'a>,
-    read: fn(&mut Reader<'a>) -> SqlResult<T>,
-) -> SqlResult<Vec<T>> {
-    let mut all = vec![read(r)?];
-    while r.take_token(&Token::Comma) {
-        all.push(read(r)?);
-    }
-    Ok(all)
-}
-
-fn expect(r: &mut Reader<'_>, words: &[&str]) -> SqlResult<()> {
-    if r.take_all(words) { Ok(()) } else { Err(r.error()) }
-}
-
 /// An expression for the next object.
 fn object(r: &mut Reader<'_>) -> SqlResult<String> {
     match r.peek().map(|next| &next.token) {
@@ -59,12 +44,12 @@ fn grant(r: &mut Reader<'_>, grants: bool) -> SqlResult<String> {
     if r.tokens.iter().any(|token| is_word(Some(token), "option")) {
         return Err(SqlError::unsupported("a grant option on a large object"));
     }
-    let privileges = separated(r, privilege)?;
+    let privileges = r.separated(privilege)?;
     let [reads, writes] = [0, 1].map(|which| privileges.iter().any(|has| has[which]));
-    expect(r, &["on", "large", "object"])?;
-    let objects = separated(r, object)?;
-    expect(r, &[if grants { "to" } else { "from" }])?;
-    let roles = separated(r, grantee)?;
+    r.expect_words(&["on", "large", "object"])?;
+    let objects = r.separated(object)?;
+    r.expect_words(&[if grants { "to" } else { "from" }])?;
+    let roles = r.separated(grantee)?;
     let _ = r.take("cascade") || r.take("restrict");
     let pairs = objects.iter().flat_map(|object| roles.iter().map(move |role| (object, role)));
     let call = |(object, role)| {
@@ -94,7 +79,7 @@ pub(crate) fn command(
     let (calls, tag) = match first {
         "alter" if r.take_all(&["large", "object"]) => {
             let object = object(r)?;
-            expect(r, &["owner", "to"])?;
+            r.expect_words(&["owner", "to"])?;
             let call = format!("PERFORM pg_catalog.pg_give_large_object({object}, {});", role(r)?);
             (call, "ALTER LARGE OBJECT")
         }

@@ -75,13 +75,9 @@ pub(crate) fn command(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sched
 fn create(r: &mut Reader<'_>) -> SqlResult<ScheduleCommand> {
     let if_not_exists = r.take_all(&["if", "not", "exists"]);
     let name = r.name()?;
-    if !r.take_all(&["for", "backup"]) {
-        return Err(r.error());
-    }
+    r.expect_words(&["for", "backup"])?;
     let tables = tables(r)?;
-    if !r.take("into") {
-        return Err(r.error());
-    }
+    r.expect_word("into")?;
     let url = url(r)?;
     let history = history(r)?;
     if !r.take("recurring") {

@@ -79,13 +79,7 @@ fn special(r: &mut Reader<'_>) -> SqlResult<(String, SetValue)> {
 
 /// Parses what follows `SET CONSTRAINTS`.
 fn constraints(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
-    let mut names = Vec::new();
-    if !r.take("all") {
-        names.push(r.parts()?);
-        while r.take_token(&Token::Comma) {
-            names.push(r.parts()?);
-        }
-    }
+    let names = if r.take("all") { Vec::new() } else { r.separated(Reader::parts)? };
     let deferred = r.take("deferred");
     match deferred || r.take("immediate") {
         true => Ok(StatementKind::SetConstraints { names, deferred }),

@@ -47,16 +47,9 @@ pub(crate) fn split_at(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     if !split && r.take("all") {
         return Ok(Some(StatementKind::UnsplitAt(target, None)));
     }
-    if !r.take("at") || !r.take("values") {
-        return Err(r.error());
-    }
-    let mut rows = Vec::new();
-    loop {
-        rows.push(row(r)?);
-        if !r.take_token(&Token::Comma) {
-            break;
-        }
-    }
+    r.expect_word("at")?;
+    r.expect_word("values")?;
+    let rows = r.separated(row)?;
     Ok(Some(match split {
         true => StatementKind::SplitAt(target, rows),
         false => StatementKind::UnsplitAt(target, Some(rows)),
@@ -64,9 +57,7 @@ pub(crate) fn split_at(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
 }
 
 pub(crate) fn row(r: &mut Reader<'_>) -> SqlResult<Vec<Option<String>>> {
-    if !r.take_token(&Token::LParen) {
-        return Err(r.error());
-    }
+    r.expect_token(&Token::LParen)?;
     let mut values = Vec::new();
     loop {
         if r.take("null") {
@@ -85,9 +76,7 @@ pub(crate) fn row(r: &mut Reader<'_>) -> SqlResult<Vec<Option<String>>> {
         if r.take_token(&Token::RParen) {
             return Ok(values);
         }
-        if !r.take_token(&Token::Comma) {
-            return Err(r.error());
-        }
+        r.expect_token(&Token::Comma)?;
     }
 }
 

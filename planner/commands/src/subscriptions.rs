@@ -101,12 +101,8 @@ pub enum SubscriptionCommand {
 const LASTING: &str = "slot_name disable_on_error start_lsn stop_lsn copy_chunk_bytes binary \
     streaming synchronous_commit two_phase origin password_required run_as_owner failover";
 
-fn expect(r: &mut Reader<'_>, word: &str) -> SqlResult<()> {
-    if r.take(word) { Ok(()) } else { Err(r.error()) }
-}
-
 fn publications(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
-    expect(r, "publication")?;
+    r.expect_word("publication")?;
     let mut names = vec![r.name()?];
     while r.take_token(&Token::Comma) {
         let name = r.name()?;
@@ -197,7 +193,7 @@ fn with_options(r: &mut Reader<'_>, allowed: &[&str]) -> SqlResult<Options> {
 
 fn create(r: &mut Reader<'_>) -> SqlResult<SubscriptionCommand> {
     let name = r.name()?;
-    expect(r, "connection")?;
+    r.expect_word("connection")?;
     let connection = Connection(r.string()?);
     let publications = publications(r)?;
     let mut options = with_options(r, &["connect create_slot enabled copy_data", LASTING])?;

@@ -43,6 +43,30 @@ impl<'a> Reader<'a> {
         found
     }
 
+    /// Takes a word, which must be next.
+    pub fn expect_word(&mut self, word: &str) -> SqlResult<()> {
+        self.expect_words(&[word])
+    }
+
+    /// Takes several words, which must be next.
+    pub fn expect_words(&mut self, words: &[&str]) -> SqlResult<()> {
+        if self.take_all(words) { Ok(()) } else { Err(self.error()) }
+    }
+
+    /// Takes a token, which must be next.
+    pub fn expect_token(&mut self, token: &Token) -> SqlResult<()> {
+        if self.take_token(token) { Ok(()) } else { Err(self.error()) }
+    }
+
+    /// Reads one item or more, with commas between them.
+    pub fn separated<T>(&mut self, read: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+        let mut all = vec![read(self)?];
+        while self.take_token(&Token::Comma) {
+            all.push(read(self)?);
+        }
+        Ok(all)
+    }
+
     /// Takes the next token.
     pub fn advance(&mut self) -> Option<&'a TokenWithSpan> {
         let token = self.tokens.get(self.at);

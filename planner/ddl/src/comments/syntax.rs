@@ -18,9 +18,7 @@ use crate::{listed, routines, triggers};
 
 /// The statement after `COMMENT`.
 pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
-    if !r.take("on") {
-        return Err(r.error());
-    }
+    r.expect_word("on")?;
     if let Some(kind) = routines::syntax::kind(r) {
         let name = quorate_catalog::routines::syntax::name(r, kind)?;
         return match r.take("is") {
@@ -75,9 +73,7 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
         }
         "constraint" => {
             let name = r.name()?;
-            if !r.take("on") {
-                return Err(r.error());
-            }
+            r.expect_word("on")?;
             match r.take("domain") {
                 true => Commented::DomainConstraint(name, r.object()?),
                 false => Commented::Constraint(name, r.object()?),
@@ -98,9 +94,7 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
             return Ok(DdlOp::Comment { on: Commented::Other(kind), text: text(r)? });
         }
     };
-    if !r.take("is") {
-        return Err(r.error());
-    }
+    r.expect_word("is")?;
     Ok(DdlOp::Comment { on, text: text(r)? })
 }
 

@@ -41,10 +41,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<ExtensionOp> {
 
 fn drop(r: &mut Reader<'_>) -> SqlResult<ExtensionOp> {
     let if_exists = r.take_all(&["if", "exists"]);
-    let mut names = vec![r.name()?];
-    while r.take_token(&Token::Comma) {
-        names.push(r.name()?);
-    }
+    let names = r.separated(Reader::name)?;
     let cascade = !r.take("restrict") && r.take("cascade");
     Ok(ExtensionOp::Drop { names, if_exists, cascade })
 }
@@ -57,9 +54,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<ExtensionOp> {
     if r.take_all(&["set", "schema"]) {
         return Ok(ExtensionOp::SetSchema(name, r.name()?));
     }
-    if !r.take("update") {
-        return Err(r.error());
-    }
+    r.expect_word("update")?;
     Ok(ExtensionOp::Update(name, r.take("to").then(|| version(r)).transpose()?))
 }
 

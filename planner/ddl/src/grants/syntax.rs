@@ -48,9 +48,7 @@ pub fn grant(revoke: bool, r: &mut Reader<'_>) -> SqlResult<Parsed> {
 
 fn to_whom(what: Vec<Named>, on: Objects, verb: Verb, r: &mut Reader<'_>) -> SqlResult<AccessOp> {
     let Verb { revoke, option } = verb;
-    if !r.take(if revoke { "from" } else { "to" }) {
-        return Err(r.error());
-    }
+    r.expect_word(if revoke { "from" } else { "to" })?;
     let roles = roles(r)?.into_iter();
     let roles = roles.map(|name| (name != "public").then_some(name)).collect();
     let option = option || r.take_all(&["with", "grant", "option"]);
@@ -63,9 +61,7 @@ fn to_whom(what: Vec<Named>, on: Objects, verb: Verb, r: &mut Reader<'_>) -> Sql
 
 fn members(revoke: bool, admin: bool, r: &mut Reader<'_>) -> SqlResult<Parsed> {
     let of = roles(r)?;
-    if !r.take(if revoke { "from" } else { "to" }) {
-        return Err(r.error());
-    }
+    r.expect_word(if revoke { "from" } else { "to" })?;
     let members = roles(r)?;
     let admin = admin || r.take_all(&["with", "admin", "option"]);
     if r.take_all(&["granted", "by"]) {
@@ -135,9 +131,7 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
     }
     if r.take("all") {
         let (sort, kind) = several(r)?;
-        if !r.take_all(&["in", "schema"]) {
-            return Err(r.error());
-        }
+        r.expect_words(&["in", "schema"])?;
         let schemas = plain_names(r)?;
         return Ok(Some(match sort {
             Sort::Routine => Objects::RoutinesIn(kind, schemas),
@@ -177,11 +171,7 @@ fn one_name(r: &mut Reader<'_>, sort: Sort) -> SqlResult<QualifiedName> {
 }
 
 fn names(r: &mut Reader<'_>, sort: Sort) -> SqlResult<Vec<QualifiedName>> {
-    let mut names = vec![one_name(r, sort)?];
-    while r.take_token(&Token::Comma) {
-        names.push(one_name(r, sort)?);
-    }
-    Ok(names)
+    r.separated(|r| one_name(r, sort))
 }
 
 fn plain_names(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
@@ -210,9 +200,7 @@ pub fn default_privileges(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
     }
     let option = revoke && r.take_all(&["grant", "option", "for"]);
     let what = privileges(r)?;
-    if !r.take("on") {
-        return Err(r.error());
-    }
+    r.expect_word("on")?;
     let (sort, _) = several(r)?;
     let on = Objects::Later { sort, makers, schemas };
     let op = to_whom(what, on, Verb { revoke, option }, r)?;
@@ -222,13 +210,9 @@ pub fn default_privileges(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
 
 /// `REASSIGN OWNED BY … TO …`, after its first word.
 pub fn reassign(r: &mut Reader<'_>) -> SqlResult<Parsed> {
-    if !r.take_all(&["owned", "by"]) {
-        return Err(r.error());
-    }
+    r.expect_words(&["owned", "by"])?;
     let from = roles(r)?;
-    if !r.take("to") {
-        return Err(r.error());
-    }
+    r.expect_word("to")?;
     let to = role(r)?;
     r.end()?;
     Ok(Parsed::Change(DdlOp::Access(AccessOp::Reassign { from, to })))

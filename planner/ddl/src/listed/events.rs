@@ -11,7 +11,6 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
-use super::syntax::{expect, separated};
 use super::{ListedAction, ListedOp};
 use crate::names::Name;
 use crate::schemas::SchemaOp;
@@ -64,7 +63,7 @@ fn tag(r: &mut Reader<'_>) -> SqlResult<String> {
 }
 
 pub(super) fn create(r: &mut Reader<'_>) -> SqlResult<ListedAction> {
-    expect(r, "on")?;
+    r.expect_word("on")?;
     let name = r.name()?;
     let event = match Event::ALL.into_iter().find(|event| event.name() == name) {
         Some(event) => event,
@@ -75,10 +74,8 @@ pub(super) fn create(r: &mut Reader<'_>) -> SqlResult<ListedAction> {
     };
     let mut tags = Vec::new();
     if r.take_all(&["when", "tag", "in"]) && r.take_token(&Token::LParen) {
-        tags = separated(r, tag)?;
-        if !r.take_token(&Token::RParen) {
-            return Err(r.error());
-        }
+        tags = r.separated(tag)?;
+        r.expect_token(&Token::RParen)?;
     }
     match triggers::syntax::function(r)? {
         (function, arguments) if arguments.is_empty() => {
@@ -99,7 +96,7 @@ pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<ListedAction> {
         () if r.take("disable") => ListedAction::Switch(Enabled::Never),
         () if r.take_all(&["enable", "replica"]) => ListedAction::Switch(Enabled::Replica),
         () if r.take_all(&["enable", "always"]) => ListedAction::Switch(Enabled::Always),
-        () => expect(r, "enable").map(|()| ListedAction::Switch(Enabled::Origin))?,
+        () => r.expect_word("enable").map(|()| ListedAction::Switch(Enabled::Origin))?,
     })
 }
 

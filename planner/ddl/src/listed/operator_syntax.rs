@@ -13,16 +13,11 @@ use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use super::operators::{NewCast, NewOperator};
-use super::syntax::{expect, separated};
 use super::{ListedAction, ListedOp};
 use crate::roles;
 
 /// A name with the types that tell it from others.
 pub(crate) type Signature = (QualifiedName, Vec<WrittenType>);
-
-fn expect_token(r: &mut Reader<'_>, token: &Token) -> SqlResult<()> {
-    if r.take_token(token) { Ok(()) } else { Err(r.error()) }
-}
 
 fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
@@ -33,7 +28,7 @@ fn symbol(r: &mut Reader<'_>) -> SqlResult<QualifiedName> {
     let mut parts = Vec::new();
     while r.peek().is_some_and(|next| matches!(next.token, Token::Word(_))) {
         parts.push(r.name()?);
-        expect_token(r, &Token::Period)?;
+        r.expect_token(&Token::Period)?;
     }
     let token = r.peek().filter(|next| is_operator(&next.token) && next.token != Token::RArrow);
     let token = &token.ok_or_else(|| r.error())?.token;
@@ -67,18 +62,18 @@ fn function(r: &mut Reader<'_>) -> SqlResult<RoutineName> {
 pub(crate) fn signature(r: &mut Reader<'_>, kind: ListedKind) -> SqlResult<Signature> {
     let is_cast = kind == ListedKind::Cast;
     let name = if is_cast { QualifiedName::unqualified("") } else { symbol(r)? };
-    expect_token(r, &Token::LParen)?;
+    r.expect_token(&Token::LParen)?;
     let mut types = Vec::from_iter((is_cast || !r.take("none")).then(|| operand(r)).transpose()?);
     if is_cast {
-        expect(r, "as")?
+        r.expect_word("as")?
     } else {
-        expect_token(r, &Token::Comma)?
+        r.expect_token(&Token::Comma)?
     }
     if r.take("none") {
         return Err(SqlError::syntax("postfix operators are not supported"));
     }
     types.push(operand(r)?);
-    expect_token(r, &Token::RParen).map(|()| (name, types))
+    r.expect_token(&Token::RParen).map(|()| (name, types))
 }
 
 /// The value of a hint. An operator is noted by its symbol, and a function by its name.
@@ -92,7 +87,7 @@ fn hint(r: &mut Reader<'_>) -> SqlResult<String> {
 
 fn create_operator(r: &mut Reader<'_>) -> SqlResult<(Signature, ListedAction)> {
     let name = symbol(r)?;
-    expect_token(r, &Token::LParen)?;
+    r.expect_token(&Token::LParen)?;
     let options = r.until_closed().ok_or_else(|| r.error())?;
     let r = &mut Reader::new(options, r.text);
     let [mut left, mut right] = [None, None];
@@ -125,7 +120,7 @@ fn create_cast(r: &mut Reader<'_>) -> SqlResult<(Signature, ListedAction)> {
         return Err(SqlError::unsupported("a cast WITHOUT FUNCTION")
             .with_hint("Use WITH INOUT or WITH FUNCTION."));
     } else {
-        expect(r, "with").and_then(|()| expect(r, "inout")).map(|()| None)?
+        r.expect_word("with").and_then(|()| r.expect_word("inout")).map(|()| None)?
     };
     let context = match () {
         () if r.take_all(&["as", "implicit"]) => CastContext::Implicit,
@@ -143,7 +138,7 @@ pub(super) fn statement(first: &str, kind: ListedKind, r: &mut Reader<'_>) -> Sq
         ("create", _) => one(create_operator(r)?),
         ("drop", _) => {
             let if_exists = r.take_all(&["if", "exists"]);
-            let all = separated(r, |r| signature(r, kind))?;
+            let all = r.separated(|r| signature(r, kind))?;
             let cascade = !r.take("restrict") && r.take("cascade");
             (all, ListedAction::Drop { if_exists, cascade })
         }

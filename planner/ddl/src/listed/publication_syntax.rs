@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 
 use super::ListedAction;
 use super::publications::{NamedTable, PublicationChange, Verb};
-use super::syntax::{dictionary_options, separated};
+use super::syntax::dictionary_options;
 use crate::roles;
 
 fn operations(list: &str) -> SqlResult<Vec<Operation>> {
@@ -55,10 +55,8 @@ fn table(r: &mut Reader<'_>) -> SqlResult<NamedTable> {
     let mut table = NamedTable { name: r.object()?, is_only, columns: None, filter: None };
     r.take_token(&Token::Mul);
     if r.take_token(&Token::LParen) {
-        table.columns = Some(separated(r, Reader::name)?);
-        if !r.take_token(&Token::RParen) {
-            return Err(r.error());
-        }
+        table.columns = Some(r.separated(Reader::name)?);
+        r.expect_token(&Token::RParen)?;
     }
     if r.take("where") {
         let inside = r.take_token(&Token::LParen).then(|| r.until_closed()).flatten();

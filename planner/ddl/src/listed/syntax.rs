@@ -38,21 +38,6 @@ pub(crate) fn signature(
     }
 }
 
-pub(super) fn expect(r: &mut Reader<'_>, word: &str) -> SqlResult<()> {
-    if r.take(word) { Ok(()) } else { Err(r.error()) }
-}
-
-pub(super) fn separated<'a, T>(
-    r: &mut Reader<'a>,
-    read: impl Fn(&mut Reader<'a>) -> SqlResult<T>,
-) -> SqlResult<Vec<T>> {
-    let mut all = vec![read(r)?];
-    while r.take_token(&Token::Comma) {
-        all.push(read(r)?);
-    }
-    Ok(all)
-}
-
 /// Options in brackets. A value is a string, a number or a name.
 fn options(r: &mut Reader<'_>) -> SqlResult<Vec<(String, Option<Vec<String>>)>> {
     let value = |r: &mut Reader<'_>| match r.peek().map(|next| &next.token) {
@@ -62,10 +47,8 @@ fn options(r: &mut Reader<'_>) -> SqlResult<Vec<(String, Option<Vec<String>>)>> 
     let option = |r: &mut Reader<'_>| {
         Ok((r.name()?, r.take_token(&Token::Eq).then(|| value(r)).transpose()?))
     };
-    if !r.take_token(&Token::LParen) {
-        return Err(r.error());
-    }
-    let all = separated(r, option)?;
+    r.expect_token(&Token::LParen)?;
+    let all = r.separated(option)?;
     if r.take_token(&Token::RParen) { Ok(all) } else { Err(r.error()) }
 }
 
@@ -99,18 +82,18 @@ fn remap(r: &mut Reader<'_>) -> SqlResult<ListedAction> {
     let verb = ["add", "alter", "drop"].into_iter().find(|verb| r.take_all(&[verb, "mapping"]));
     let verb = verb.ok_or_else(|| r.error())?;
     let if_exists = verb == "drop" && r.take_all(&["if", "exists"]);
-    let types = if r.take("for") { separated(r, Reader::name)? } else { Vec::new() };
+    let types = if r.take("for") { r.separated(Reader::name)? } else { Vec::new() };
     let remapping = match verb {
         "alter" if r.take("replace") => {
             let old = r.object()?;
-            expect(r, "with")?;
+            r.expect_word("with")?;
             Remapping::Replace(old, r.object()?)
         }
         _ if types.is_empty() => return Err(r.error()),
         "drop" => Remapping::Drop { if_exists },
         _ => {
-            expect(r, "with")?;
-            let dictionaries = separated(r, Reader::object)?;
+            r.expect_word("with")?;
+            let dictionaries = r.separated(Reader::object)?;
             if verb == "add" {
                 Remapping::Add(dictionaries)
             } else {

@@ -225,9 +225,5 @@ pub(crate) fn role(r: &mut Reader<'_>) -> SqlResult<String> {
 }
 
 pub(crate) fn roles(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
-    let mut names = vec![role(r)?];
-    while r.take_token(&Token::Comma) {
-        names.push(role(r)?);
-    }
-    Ok(names)
+    r.separated(role)
 }

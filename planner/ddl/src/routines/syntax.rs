@@ -66,11 +66,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 
 /// A list of existing routines.
 pub(crate) fn names(r: &mut Reader<'_>, kind: Option<RoutineKind>) -> SqlResult<Vec<RoutineName>> {
-    let mut all = vec![name(r, kind)?];
-    while r.take_token(&Token::Comma) {
-        all.push(name(r, kind)?);
-    }
-    Ok(all)
+    r.separated(|r| name(r, kind))
 }
 
 fn alteration(r: &mut Reader<'_>) -> SqlResult<RoutineAlteration> {

@@ -3,7 +3,7 @@
 use quorate_catalog::names::reader::Reader;
 use quorate_syntax::tokens::{is_word, word};
 use quorate_types::error::{SqlError, SqlResult};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::TokenWithSpan;
 
 use super::SchemaOp;
 use crate::roles::syntax::role;
@@ -28,10 +28,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         }
         "drop" => {
             let if_exists = r.take_all(&["if", "exists"]);
-            let mut names = vec![r.name()?];
-            while r.take_token(&Token::Comma) {
-                names.push(r.name()?);
-            }
+            let names = r.separated(Reader::name)?;
             let cascade = r.take("cascade");
             r.take("restrict");
             SchemaOp::Drop { names, if_exists, cascade }

@@ -242,9 +242,7 @@ pub(crate) fn list(r: &mut Reader<'_>, set: bool) -> SqlResult<Parameters> {
         if r.take_token(&Token::RParen) {
             break;
         }
-        if !r.take_token(&Token::Comma) {
-            return Err(r.error());
-        }
+        r.expect_token(&Token::Comma)?;
     }
     Ok(given)
 }

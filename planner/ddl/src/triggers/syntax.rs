@@ -14,14 +14,10 @@ use super::{NewTrigger, Switched, TriggerAction, TriggerOp};
 use crate::constraints;
 use crate::statement::DdlOp;
 
-fn expect(r: &mut Reader<'_>, words: &[&str]) -> SqlResult<()> {
-    if r.take_all(words) { Ok(()) } else { Err(r.error()) }
-}
-
 /// `name ON table`
 pub(crate) fn named(r: &mut Reader<'_>) -> SqlResult<(String, QualifiedName)> {
     let name = r.name()?;
-    expect(r, &["on"])?;
+    r.expect_words(&["on"])?;
     Ok((name, r.object()?))
 }
 
@@ -44,7 +40,10 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
             }
             _ => (
                 table,
-                TriggerAction::Rename(name, expect(r, &["rename", "to"]).and_then(|()| r.name())?),
+                TriggerAction::Rename(
+                    name,
+                    r.expect_words(&["rename", "to"]).and_then(|()| r.name())?,
+                ),
             ),
         }
     };
@@ -98,13 +97,11 @@ fn events(r: &mut Reader<'_>) -> SqlResult<(Vec<TriggerEvent>, Vec<String>)> {
 /// The function, and the texts that it is given.
 pub(crate) fn function(r: &mut Reader<'_>) -> SqlResult<(RoutineName, Vec<String>)> {
     if !r.take_all(&["execute", "function"]) {
-        expect(r, &["execute", "procedure"])?;
+        r.expect_words(&["execute", "procedure"])?;
     }
     let written = r.parts()?;
     let mut arguments = Vec::new();
-    if !r.take_token(&Token::LParen) {
-        return Err(r.error());
-    }
+    r.expect_token(&Token::LParen)?;
     while !r.take_token(&Token::RParen) {
         if !arguments.is_empty() && !r.take_token(&Token::Comma) {
             return Err(r.error());
@@ -142,10 +139,10 @@ fn create(
     } else if r.take("before") {
         Timing::Before
     } else {
-        expect(r, &["instead", "of"]).map(|()| Timing::InsteadOf)?
+        r.expect_words(&["instead", "of"]).map(|()| Timing::InsteadOf)?
     };
     let (events, columns) = events(r)?;
-    let table = expect(r, &["on"]).and_then(|()| r.object())?;
+    let table = r.expect_words(&["on"]).and_then(|()| r.object())?;
     if is_constraint && r.take("from") {
         return Err(SqlError::unsupported("FROM in a constraint trigger"));
     }
@@ -168,7 +165,7 @@ fn create(
     }
     let is_for_each_row = r.take("for") && {
         r.take("each");
-        r.take("row") || expect(r, &["statement"]).map(|()| false)?
+        r.take("row") || r.expect_words(&["statement"]).map(|()| false)?
     };
     if is_constraint && !is_for_each_row {
         return Err(r.error());

@@ -27,9 +27,7 @@ pub(super) fn options(r: &mut Reader<'_>) -> SqlResult<NewRange> {
     let [mut collation, mut difference, mut multirange] = [None, None, None];
     loop {
         let option = r.name()?;
-        if !r.take_token(&Token::Eq) {
-            return Err(r.error());
-        }
+        r.expect_token(&Token::Eq)?;
         let is_repeated = match option.as_str() {
             "subtype" => subtype.replace(routines::syntax::written_type(r)?).is_some(),
             "collation" => collation.replace(r.object()?).is_some(),
@@ -51,9 +49,7 @@ pub(super) fn options(r: &mut Reader<'_>) -> SqlResult<NewRange> {
             break;
         }
     }
-    if !r.take_token(&Token::RParen) {
-        return Err(r.error());
-    }
+    r.expect_token(&Token::RParen)?;
     let mut subtype = match subtype {
         Some(WrittenType::Plain(ty)) => ty,
         Some(_) => {

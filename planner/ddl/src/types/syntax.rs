@@ -157,10 +157,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         let _ = r.take("restrict") || r.take("cascade");
         TypeAlteration::RenameField(from, to)
     } else if tokens::is_word(r.tokens.get(r.at + 1), "attribute") {
-        let mut changes = vec![field_change(r)?];
-        while r.take_token(&Token::Comma) {
-            changes.push(field_change(r)?);
-        }
+        let changes = r.separated(field_change)?;
         TypeAlteration::Fields(changes)
     } else {
         return Ok(None);
@@ -210,9 +207,7 @@ fn of_domain(r: &mut Reader<'_>) -> SqlResult<TypeAlteration> {
         TypeAlteration::DropCheck(name, if_exists)
     } else if r.take_all(&["rename", "constraint"]) {
         let from = r.name()?;
-        if !r.take("to") {
-            return Err(r.error());
-        }
+        r.expect_word("to")?;
         TypeAlteration::RenameCheck(from, r.name()?)
     } else if r.take("add") {
         let name = r.take("constraint").then(|| r.name()).transpose()?;

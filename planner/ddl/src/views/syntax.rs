@@ -34,9 +34,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 }
 
 fn refresh(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
-    if !r.take_all(&["materialized", "view"]) {
-        return Err(r.error());
-    }
+    r.expect_words(&["materialized", "view"])?;
     let concurrently = r.take("concurrently");
     let name = r.object()?;
     let with_data = with_data(r);
@@ -120,9 +118,7 @@ fn options(r: &mut Reader<'_>, kind: RelationKind) -> SqlResult<(ViewOptions, Ta
     if !r.take("with") {
         return Ok(Default::default());
     }
-    if !r.take_token(&Token::LParen) {
-        return Err(r.error());
-    }
+    r.expect_token(&Token::LParen)?;
     let given = tables::options::list(r, true)?;
     Ok(match kind {
         RelationKind::View => (ViewOptions::of(&given)?, TableOptions::default()),
