@@ -2,12 +2,13 @@
 
 use crate::args::Isolation;
 use crate::error::{BenchError, explain};
+use crate::progress::Progress;
 use crate::server::Server;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio_postgres::config::Host;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Row, Statement};
+use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
 
 /// How long opening one connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -277,6 +278,52 @@ pub async fn connect(server: &Server) -> Result<Client, BenchError> {
     Err(BenchError::Connect { server: server_name(&server), reason })
 }
 
+/// Connects to the first server that answers.
+pub(crate) async fn connect_any(servers: &[Server]) -> Result<Client, BenchError> {
+    let mut failure = BenchError::Usage("no --url given".to_owned());
+    for server in servers {
+        match connect(server).await {
+            Ok(client) => return Ok(client),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Runs a statement that is not measured.
+pub(crate) async fn execute(client: &Client, sql: &str) -> Result<(), BenchError> {
+    client.batch_execute(sql).await.map_err(|error| BenchError::statement(sql, &error))
+}
+
+/// The first column of a query, without NULLs.
+pub(crate) async fn column(client: &Client, sql: &str) -> Result<Vec<String>, BenchError> {
+    let messages =
+        client.simple_query(sql).await.map_err(|error| BenchError::statement(sql, &error))?;
+    let value = |message: &SimpleQueryMessage| match message {
+        SimpleQueryMessage::Row(row) => row.get(0).map(String::from),
+        _ => None,
+    };
+    Ok(messages.iter().filter_map(value).collect())
+}
+
+/// Inserts the rows with the numbers from 1 to `count`, `batch` of them in each statement.
+pub(crate) async fn fill(
+    client: &Client,
+    table: &str,
+    (count, batch): (i64, u16),
+    progress: &Progress,
+    mut row: impl FnMut(i64) -> String,
+) -> Result<(), BenchError> {
+    for first in (1..=count).step_by(batch.into()) {
+        let rows = Vec::from_iter((first..=count).take(batch.into()).map(&mut row));
+        let sql = format!("INSERT INTO {table} VALUES {}", rows.join(", "));
+        let done = client.batch_execute(&sql).await;
+        done.map_err(|error| BenchError::statement(format!("loading {table}"), &error))?;
+        progress.add(rows.len() as u64);
+    }
+    Ok(())
+}
+
 /// Host, port and database of an address, without credentials.
 pub fn server_name(server: &Server) -> String {
     let config = &server.config;
@@ -292,15 +339,9 @@ pub fn server_name(server: &Server) -> String {
 
 /// The version that the server reports.
 pub async fn server_version(client: &Client) -> String {
-    match client.simple_query("SHOW server_version").await {
-        Ok(messages) => messages
-            .iter()
-            .find_map(|message| match message {
-                tokio_postgres::SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
-                _ => None,
-            })
-            .unwrap_or_else(|| "unknown".to_owned()),
-        Err(error) => format!("unknown ({})", explain(&error)),
+    match column(client, "SHOW server_version").await {
+        Ok(mut values) => values.pop().unwrap_or_else(|| "unknown".to_owned()),
+        Err(error) => format!("unknown ({error})"),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The key-value driver: point reads and updates by primary key, one statement each.
 
 use crate::args::{CommonArgs, Isolation};
-use crate::db::{Conn, TxError, connect};
+use crate::db::{Conn, TxError, connect, execute, fill};
 use crate::error::BenchError;
 use crate::progress::Progress;
 use crate::report::{Files, Report};
@@ -10,12 +10,11 @@ use crate::runtime::now;
 use clap::Args;
 use rand::Rng;
 use rand::rngs::StdRng;
-use std::fmt::Write as _;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Statement};
 
 /// Rows in one INSERT while loading.
-const LOAD_BATCH: i64 = 100;
+const LOAD_BATCH: u16 = 100;
 
 /// Arguments of the key-value driver.
 #[derive(Args, Clone, Debug)]
@@ -157,27 +156,11 @@ pub async fn run(args: KvArgs) -> Result<Report, BenchError> {
 async fn load(client: &Client, args: &KvArgs) -> Result<(), BenchError> {
     use rand::SeedableRng;
     let mut rng = StdRng::seed_from_u64(args.common.seed);
-    let create =
-        "DROP TABLE IF EXISTS kv; CREATE TABLE kv (k BIGINT NOT NULL PRIMARY KEY, v TEXT NOT NULL)";
-    for sql in create.split("; ") {
-        let done = client.batch_execute(sql).await;
-        done.map_err(|error| BenchError::statement(sql, &error))?;
-    }
+    execute(client, "DROP TABLE IF EXISTS kv").await?;
+    execute(client, "CREATE TABLE kv (k BIGINT NOT NULL PRIMARY KEY, v TEXT NOT NULL)").await?;
     let progress = Progress::new("loading", args.keys.unsigned_abs());
-    let mut first = 1;
-    while first <= args.keys {
-        let last = (first + LOAD_BATCH - 1).min(args.keys);
-        let mut sql = "INSERT INTO kv (k, v) VALUES ".to_owned();
-        for key in first..=last {
-            let comma = if key == first { "" } else { ", " };
-            write!(sql, "{comma}({key}, '{}')", value(&mut rng, args.value_bytes))
-                .expect("writing to a string succeeds");
-        }
-        let done = client.batch_execute(&sql).await;
-        done.map_err(|error| BenchError::statement("loading kv", &error))?;
-        progress.add((last - first + 1).unsigned_abs());
-        first = last + 1;
-    }
+    let row = |key| format!("({key}, '{}')", value(&mut rng, args.value_bytes));
+    fill(client, "kv", (args.keys, LOAD_BATCH), &progress, row).await?;
     progress.finish();
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! its branch, with a line of history. The balances must agree at the end.
 
 use crate::args::CommonArgs;
-use crate::db::{Conn, TxError, connect};
+use crate::db::{Conn, TxError, column, connect, execute, fill};
 use crate::error::BenchError;
 use crate::progress::Progress;
 use crate::report::{CheckReport, Files, Report};
@@ -11,14 +11,13 @@ use crate::runtime::{now, wall_clock};
 use clap::Args;
 use rand::Rng;
 use rand::rngs::StdRng;
-use std::fmt::Write as _;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, SimpleQueryMessage, Statement};
+use tokio_postgres::{Client, Statement};
 
 /// Tellers of a branch.
 const TELLERS: i32 = 10;
 /// Rows in one INSERT while loading.
-const LOAD_BATCH: i32 = 200;
+const LOAD_BATCH: u16 = 200;
 const KINDS: [Kind; 1] = [Kind::immediate("Transfer")];
 
 /// Arguments of the pgbench-like driver.
@@ -165,45 +164,20 @@ const TABLES: [(&str, &str); 4] = [
 
 async fn load(client: &Client, args: &TpcbArgs) -> Result<(), BenchError> {
     for (table, columns) in TABLES {
-        let drop = format!("DROP TABLE IF EXISTS {table}");
-        let create = format!("CREATE TABLE {table} ({columns})");
-        for sql in [drop, create] {
-            let done = client.batch_execute(&sql).await;
-            done.map_err(|error| BenchError::statement(sql, &error))?;
-        }
+        execute(client, &format!("DROP TABLE IF EXISTS {table}")).await?;
+        execute(client, &format!("CREATE TABLE {table} ({columns})")).await?;
     }
     let total = args.scale * (1 + TELLERS + args.accounts);
     let progress = Progress::new("loading", u64::from(total.unsigned_abs()));
-    fill(client, "tpcb_branches", args.scale, &progress, |id| format!("({id}, 0)")).await?;
-    let child = |id: i32, each: i32| format!("({id}, {}, 0)", (id - 1) / each + 1);
-    let count = args.scale * TELLERS;
-    fill(client, "tpcb_tellers", count, &progress, |id| child(id, TELLERS)).await?;
-    let count = args.scale * args.accounts;
-    fill(client, "tpcb_accounts", count, &progress, |id| child(id, args.accounts)).await?;
-    progress.finish();
-    Ok(())
-}
-
-async fn fill(
-    client: &Client,
-    table: &str,
-    count: i32,
-    progress: &Progress,
-    row: impl Fn(i32) -> String,
-) -> Result<(), BenchError> {
-    let mut first = 1;
-    while first <= count {
-        let last = (first + LOAD_BATCH - 1).min(count);
-        let mut sql = format!("INSERT INTO {table} VALUES ");
-        for id in first..=last {
-            let comma = if id == first { "" } else { ", " };
-            write!(sql, "{comma}{}", row(id)).expect("writing to a string succeeds");
-        }
-        let done = client.batch_execute(&sql).await;
-        done.map_err(|error| BenchError::statement(format!("loading {table}"), &error))?;
-        progress.add(u64::from((last - first + 1).unsigned_abs()));
-        first = last + 1;
+    let branches = i64::from(args.scale);
+    let row = |id| format!("({id}, 0)");
+    fill(client, "tpcb_branches", (branches, LOAD_BATCH), &progress, row).await?;
+    for (table, each) in [("tpcb_tellers", TELLERS), ("tpcb_accounts", args.accounts)] {
+        let each = i64::from(each);
+        let row = |id: i64| format!("({id}, {}, 0)", (id - 1) / each + 1);
+        fill(client, table, (branches * each, LOAD_BATCH), &progress, row).await?;
     }
+    progress.finish();
     Ok(())
 }
 
@@ -225,11 +199,6 @@ async fn check(client: &Client) -> Result<Vec<CheckReport>, BenchError> {
 }
 
 async fn sum(client: &Client, sql: &str) -> Result<String, BenchError> {
-    let answer = client.simple_query(sql).await;
-    let messages = answer.map_err(|error| BenchError::statement(sql, &error))?;
-    let found = messages.iter().find_map(|message| match message {
-        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
-        _ => None,
-    });
+    let found = column(client, sql).await?.pop();
     found.ok_or_else(|| BenchError::Usage(format!("no sum ({sql})")))
 }

@@ -24,17 +24,16 @@ pub use load::{LoadWith, load};
 pub use random::NuRand;
 
 use crate::args::CommonArgs;
-use crate::db::{connect, server_version};
+use crate::db::{column, connect, connect_any, server_version};
 use crate::error::BenchError;
 use crate::report::{Files, Report};
 use crate::runner;
 use crate::runtime::now;
-use crate::server::Server;
 use clap::Args;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use schema::{CUSTOMERS, ITEMS};
-use tokio_postgres::{Client, SimpleQueryMessage};
+use tokio_postgres::Client;
 
 /// The size of the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,17 +188,6 @@ pub async fn run(args: TpccArgs) -> Result<Report, BenchError> {
     Ok(report)
 }
 
-async fn connect_any(servers: &[Server]) -> Result<Client, BenchError> {
-    let mut failure = BenchError::Usage("no --url given".to_owned());
-    for server in servers {
-        match connect(server).await {
-            Ok(client) => return Ok(client),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
 fn describe(report: &mut Report, args: &TpccArgs, scale: &Scale) {
     report.setup.insert("warehouses", scale.warehouses.to_string());
     report.setup.insert("seed", args.common.seed.to_string());
@@ -242,11 +230,6 @@ async fn find_scale(client: &Client, wanted: Option<i32>) -> Result<Scale, Bench
 }
 
 async fn number(client: &Client, sql: &str) -> Result<i32, BenchError> {
-    let answer = client.simple_query(sql).await;
-    let messages = answer.map_err(|error| BenchError::statement(sql, &error))?;
-    let found = messages.iter().find_map(|message| match message {
-        SimpleQueryMessage::Row(row) => row.get(0)?.parse().ok(),
-        _ => None,
-    });
+    let found = column(client, sql).await?.first().and_then(|text| text.parse().ok());
     found.ok_or_else(|| BenchError::Usage(format!("no TPC-C data found ({sql})")))
 }

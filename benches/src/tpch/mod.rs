@@ -13,7 +13,7 @@ pub use report::{QueryReport, ServerReport, Timing, TpchReport};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::args::{DEFAULT_URL, parse_duration, servers};
-use crate::db::{connect, server_name, server_version};
+use crate::db::{connect, execute, server_name, server_version};
 use crate::error::{BenchError, explain};
 use crate::output::Output;
 use crate::progress::Progress;
@@ -112,10 +112,6 @@ pub async fn run(args: TpchArgs) -> Result<TpchReport, BenchError> {
         json.write(|to| Ok(serde_json::to_writer_pretty(to, &report)?))?;
     }
     Ok(report)
-}
-
-async fn execute(client: &Client, sql: &str) -> Result<(), BenchError> {
-    client.batch_execute(sql).await.map_err(|error| BenchError::statement(sql, &error))
 }
 
 /// Makes a session and its tables ready. Returns the seconds of the load, if there was one.

@@ -15,7 +15,7 @@ use serde::Serialize;
 use tokio_postgres::Client;
 
 use crate::args::{DEFAULT_URL, servers};
-use crate::db::{connect, server_name};
+use crate::db::{connect, execute, server_name};
 use crate::error::BenchError;
 use crate::output::Output;
 use crate::runtime::now;
@@ -175,10 +175,6 @@ struct Driver<'a> {
 }
 
 impl Driver<'_> {
-    async fn execute(&self, sql: &str) -> Result<(), BenchError> {
-        self.client.batch_execute(sql).await.map_err(|error| BenchError::statement(sql, &error))
-    }
-
     async fn load(&self, ids: &[usize]) -> Result<(), tokio_postgres::Error> {
         for some in ids.chunks(LOAD_ROWS) {
             let mut lines = String::new();
@@ -263,7 +259,7 @@ impl Driver<'_> {
             Method::None => return Ok(0.0),
         };
         let start = now();
-        self.execute(&format!("CREATE INDEX ON {TABLE} USING {using}")).await?;
+        execute(&self.client, &format!("CREATE INDEX ON {TABLE} USING {using}")).await?;
         Ok((now() - start).as_secs_f64())
     }
 }
@@ -289,7 +285,7 @@ pub async fn run(args: VectorArgs) -> Result<VectorReport, BenchError> {
              embedding vector({dimensions}))"
         ),
     ] {
-        driver.execute(sql).await?;
+        execute(&driver.client, sql).await?;
     }
     let loading = |error| BenchError::statement("loading the vectors", &error);
     let searching = |error| BenchError::statement("searching", &error);
@@ -300,7 +296,7 @@ pub async fn run(args: VectorArgs) -> Result<VectorReport, BenchError> {
     let kept = Vec::from_iter((0..count).step_by(CATEGORIES));
     let filter = ("1 % of them", "WHERE category = 0");
     measurements.extend(driver.measure(filter, &kept).await.map_err(searching)?);
-    driver.execute(&format!("DELETE FROM {TABLE} WHERE id < {}", count / 2)).await?;
+    execute(&driver.client, &format!("DELETE FROM {TABLE} WHERE id < {}", count / 2)).await?;
     let ids = Vec::from_iter(count / 2..rows.len());
     driver.load(&ids[count - count / 2..]).await.map_err(loading)?;
     measurements.extend(driver.measure(("half replaced", ""), &ids).await.map_err(searching)?);

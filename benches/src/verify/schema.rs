@@ -3,8 +3,8 @@
 //! The marked table is dropped first, and no run writes another run's mark. So a run that reads its
 //! own mark still has all its tables.
 
+use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::bank::{ACCOUNTS, BALANCE_INITIAL};
 use super::clients::SLOTS;
@@ -13,7 +13,7 @@ use super::manager;
 use super::migrations::Setting;
 use super::session::{Attempt, Failure, Link};
 use super::{VerifyArgs, Workload, bank, constraints, migrations, mixed};
-use crate::db::connect;
+use crate::db::{column, connect_any};
 use crate::error::{BenchError, explain};
 use crate::server::Server;
 
@@ -52,17 +52,7 @@ pub async fn prepare(
     args: &VerifyArgs,
     mark: &str,
 ) -> Result<Setting, BenchError> {
-    let mut failure = BenchError::Usage("no --url given".to_owned());
-    for server in servers {
-        match connect(server).await {
-            Ok(client) => return make(&client, args, mark).await,
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting, BenchError> {
+    let client = &connect_any(servers).await?;
     // Only Quorate has this setting.
     let is_quorate = client.simple_query("SHOW quorate.repeat_statements").await.is_ok();
     let is_mixed = args.workload == Workload::Mixed;
@@ -71,11 +61,9 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting,
     }
     if args.reset {
         // An interrupted run may have left some. Not every server lists them.
-        let listed = client.simple_query(&manager::listing(manager::PREFIX)).await;
-        for message in listed.unwrap_or_default() {
-            if let tokio_postgres::SimpleQueryMessage::Row(row) = message {
-                execute(client, row.get(0).unwrap_or_default()).await?;
-            }
+        let listed = column(client, &manager::listing(manager::PREFIX)).await;
+        for sql in listed.unwrap_or_default() {
+            execute(client, &sql).await?;
         }
     }
     let more_tables = constraints::TABLES.into_iter();
@@ -134,17 +122,6 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting,
     }
     let database = column(client, "SELECT current_database()").await?.concat();
     Ok(Setting { is_quorate, database, backup_url: args.backup_url.clone() })
-}
-
-/// The first column of a query.
-async fn column(client: &Client, sql: &str) -> Result<Vec<String>, BenchError> {
-    let messages =
-        client.simple_query(sql).await.map_err(|error| BenchError::statement(sql, &error))?;
-    let value = |message: &SimpleQueryMessage| match message {
-        SimpleQueryMessage::Row(row) => row.get(0).map(String::from),
-        _ => None,
-    };
-    Ok(messages.iter().filter_map(value).collect())
 }
 
 /// Creates the triggers of the workload of constraints, unless the server has none.

@@ -18,7 +18,7 @@ pub use writer::{LoadWith, placeholders};
 
 use super::schema::{self, DISTRICTS};
 use super::{Scale, TpccArgs, groups, split};
-use crate::db::connect;
+use crate::db::{connect, execute};
 use crate::error::{BenchError, explain};
 use crate::progress::Progress;
 use crate::runner::terminal_seed;
@@ -50,7 +50,9 @@ enum Job {
 pub async fn load(args: &TpccArgs, servers: &[Server], scale: Scale) -> Result<(), BenchError> {
     let client = connect(&servers[0]).await?;
     if args.drop {
-        drop_tables(&client).await?;
+        for table in schema::TABLES {
+            execute(&client, &format!("DROP TABLE IF EXISTS {}", table.name)).await?;
+        }
     }
     create_tables(&client, args.shard_groups.then_some(&scale)).await?;
     if args.shard_groups {
@@ -85,15 +87,6 @@ pub async fn load(args: &TpccArgs, servers: &[Server], scale: Scale) -> Result<(
     if args.shard_groups {
         // Leaders have followed the connections that loaded their rows.
         groups::place(&client, &scale).await?;
-    }
-    Ok(())
-}
-
-async fn drop_tables(client: &Client) -> Result<(), BenchError> {
-    for table in schema::TABLES {
-        let sql = format!("DROP TABLE IF EXISTS {}", table.name);
-        let dropped = client.batch_execute(&sql).await;
-        dropped.map_err(|error| BenchError::statement(sql, &error))?;
     }
     Ok(())
 }
