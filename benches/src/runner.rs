@@ -12,7 +12,7 @@ use crate::cpu::{self, CpuSample};
 use crate::db::{Conn, TxError, Verdict, failure_name, failure_text, server_version};
 use crate::error::BenchError;
 use crate::progress::Progress;
-use crate::runtime::{now, pause, pause_until, spawn};
+use crate::runtime::{locked, now, pause, pause_until, spawn};
 use crate::server::Server;
 use crate::stats::Stats;
 use rand::rngs::StdRng;
@@ -184,7 +184,7 @@ pub async fn run<W: Workload>(
     let unfinished = collect(tasks, measure_end + GRACE).await?;
     let mut stats = Stats::new(kind_count);
     for counter in counters {
-        stats.add(&counter.lock().unwrap_or_else(std::sync::PoisonError::into_inner));
+        stats.add(&locked(&counter));
     }
     Ok(Outcome {
         stats,
@@ -364,7 +364,7 @@ impl<W: Workload> Terminal<W> {
         if end < self.shared.measure_start || end > self.shared.measure_end {
             return;
         }
-        let mut stats = self.stats.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut stats = locked(&self.stats);
         stats.statements += statements;
         match result {
             Ok(ending) => {
@@ -406,8 +406,7 @@ impl<W: Workload> Terminal<W> {
             match self.open().await {
                 Ok(session) => {
                     self.session = Some(session);
-                    let mut stats =
-                        self.stats.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+                    let mut stats = locked(&self.stats);
                     stats.reconnects += 1;
                     return Ok(true);
                 }

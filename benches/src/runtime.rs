@@ -8,6 +8,7 @@
 )]
 
 use std::future::Future;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 /// The monotonic clock.
@@ -44,4 +45,9 @@ pub async fn pause(duration: Duration) {
 /// Waits until an instant of the monotonic clock.
 pub async fn pause_until(deadline: Instant) {
     tokio::time::sleep_until(deadline.into()).await;
+}
+
+/// Locks what tasks share, also after one of them has panicked.
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,6 +12,7 @@ use rand::rngs::StdRng;
 use super::schema::{ACCOUNTS_TABLE, LEDGER, read_mark};
 use super::session::{Attempt, ClientOutcome, Failure, Link, commit};
 use crate::args::Isolation;
+use crate::runtime::locked;
 
 /// Accounts.
 pub const ACCOUNTS: i64 = 20;
@@ -53,17 +54,17 @@ pub struct Bank {
 impl Bank {
     /// The outcomes that clients have received so far.
     pub fn books(&self) -> Books {
-        self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
+        locked(&self.books).clone()
     }
 
     /// The number of completed audits, and their findings.
     pub fn audits(&self) -> (u64, Vec<String>) {
-        self.audits.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
+        locked(&self.audits).clone()
     }
 
     /// Records the outcome that a client received.
     pub fn note(&self, transfer: &Transfer, outcome: &ClientOutcome) {
-        let mut books = self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut books = locked(&self.books);
         match outcome {
             ClientOutcome::Acknowledged if transfer.rolls_back => {
                 books.refused.insert(transfer.number);
@@ -80,13 +81,13 @@ impl Bank {
 
     /// How many transfers are acknowledged.
     pub fn acknowledged(&self) -> usize {
-        let books = self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let books = locked(&self.books);
         books.acknowledged.len()
     }
 
     /// Checks an audit that ran on `server`.
     pub fn judge(&self, audit: &Audit, server: usize) {
-        let mut audits = self.audits.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut audits = locked(&self.audits);
         audits.0 += 1;
         if let Err(why) = audit.check() {
             audits.1.push(format!("an audit at server {server}: {why}"));

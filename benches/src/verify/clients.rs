@@ -2,7 +2,7 @@
 //! stopped.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
@@ -22,7 +22,7 @@ use super::{VerifyArgs, Workload, nanos};
 use crate::args::Isolation;
 use crate::history::{Transaction, named};
 use crate::runner::terminal_seed;
-use crate::runtime::{now, pause, pause_until};
+use crate::runtime::{locked, now, pause, pause_until};
 use crate::server::Server;
 
 /// Lists in use at a time.
@@ -66,10 +66,6 @@ pub struct Shared {
     pub mixed: Option<Mixed>,
     tally: Mutex<Tally>,
     history: Mutex<Vec<Transaction>>,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {

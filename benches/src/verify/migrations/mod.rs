@@ -10,8 +10,8 @@ mod step;
 
 pub use step::Step;
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -20,6 +20,7 @@ use self::books::Books;
 use super::constraints::Progress;
 use super::session::ClientOutcome;
 use crate::args::Isolation;
+use crate::runtime::locked;
 
 /// The table whose rows move into the archive.
 const QUEUE: &str = "quorate_verify_queue";
@@ -145,10 +146,6 @@ pub struct Migrations {
     greatest_drawn: AtomicI64,
     books: Mutex<Books>,
     progress: Mutex<Progress>,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Migrations {

@@ -2,18 +2,15 @@
 //! found.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::connection::{Connection, Failed};
+use crate::runtime::locked;
 use crate::verify::session::{ClientOutcome, Failure};
 
 /// The most findings that are kept.
 const FINDINGS_MAX: usize = 10;
-
-pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// What the client of a write knows about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

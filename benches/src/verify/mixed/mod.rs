@@ -20,13 +20,13 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use self::audit::{Audit, Part, check};
-use self::books::{Books, locked};
+use self::books::Books;
 use self::connection::{Connection, Failed};
 use self::operations::Operation;
 use super::migrations::Setting;
 use super::tally::by_name;
 use crate::runner::terminal_seed;
-use crate::runtime::{now, pause};
+use crate::runtime::{locked, now, pause};
 use crate::server::Server;
 
 /// How long the servers get after the faults, until every kind of operation has succeeded.

@@ -8,10 +8,10 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 
 use super::audit::{Audit, BEGIN_READING, Part, check};
-use super::books::{Books, locked};
+use super::books::Books;
 use super::connection::{Connection, Failed};
 use super::schema::{ACCOUNTS, LARGE_ROWS, PAD_BYTES, STOCK_ROWS, TENANTS};
-use crate::runtime::pause;
+use crate::runtime::{locked, pause};
 use crate::verify::migrations::{COPIES, Setting};
 
 const READ_COMMITTED: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
