@@ -516,24 +516,14 @@ impl KvClient {
             }
             AbortReason::Error(error) if matches!(error.kind, Some(Kind::TooOld(_))) => {
                 // Nothing was committed, and a retry gets a newer start.
-                SqlError::new(
-                    SqlState::SERIALIZATION_FAILURE,
-                    "the transaction is too old to commit",
-                )
-                .with_detail(error.message.clone())
-                .with_hint("The transaction might succeed if retried.")
+                errors::retryable("the transaction is too old to commit")
+                    .with_detail(error.message.clone())
             }
             AbortReason::Error(error) => errors::of_range(self, error),
-            AbortReason::Recovered => SqlError::new(
-                SqlState::SERIALIZATION_FAILURE,
-                "the transaction was aborted by another that waited for it too long",
-            )
-            .with_hint("The transaction might succeed if retried."),
-            AbortReason::Deadline => SqlError::new(
-                SqlState::SERIALIZATION_FAILURE,
-                "the transaction could not be committed in time and was aborted",
-            )
-            .with_hint("The transaction might succeed if retried."),
+            AbortReason::Recovered => errors::recovered(),
+            AbortReason::Deadline => {
+                errors::retryable("the transaction could not be committed in time and was aborted")
+            }
         }
     }
 

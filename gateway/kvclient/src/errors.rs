@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, pb};
-use quorate_txn::clock::{ClockError, NodeClock, Standing};
+use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::keys::advisory_lock;
 use quorate_types::error::{Cause, SqlError, SqlState};
 use quorate_types::quotes::{Detail, Secret};
@@ -38,6 +38,17 @@ pub enum Stuck {
     Shared,
     /// A function has returned the snapshot to the client, so its timestamp is fixed.
     Fixed,
+}
+
+/// `40001`, with the advice to try again.
+pub(crate) fn retryable(message: &str) -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+        .with_hint("The transaction might succeed if retried.")
+}
+
+/// The error of a transaction that a recovery has aborted.
+pub(crate) fn recovered() -> SqlError {
+    retryable("the transaction was aborted by another that waited for it too long")
 }
 
 /// Names a key. `pg_locks` shows every role the keys of advisory locks and table locks.
@@ -93,7 +104,7 @@ pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
 }
 
 /// The error for a clock that is out of bounds (rule T3).
-pub fn clock(error: &ClockError) -> SqlError {
+pub fn clock(error: &impl ToString) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the clocks of the cluster disagree")
         .with_detail(error.to_string())
         .with_hint("Check time synchronisation on every node.")
@@ -121,15 +132,12 @@ pub fn check_own_clock(clock: &NodeClock) -> Result<(), SqlError> {
 /// `40001` for a transaction with a timestamp from a period when its node's clock was off.
 pub fn clock_was_off() -> SqlError {
     let message = "could not serialize access: this node's clock was off meanwhile";
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+    retryable(message)
         .with_detail("What the transaction has read may be of another time than its snapshot.")
-        .with_hint("The transaction might succeed if retried.")
 }
 
 fn lock_lost(detail: Detail) -> SqlError {
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access: a lock was lost")
-        .with_quotes(detail)
-        .with_hint("The transaction might succeed if retried.")
+    retryable("could not serialize access: a lock was lost").with_quotes(detail)
 }
 
 /// `40001` for a transaction whose table locks have ended before it (rules W5 and W6).
@@ -324,11 +332,7 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
             let held = quoted_key(kv, &busy.key) + " is held or queued for by ";
             conflict(kv, &busy.key).with_quotes(held + people(&busy.blockers) + ".")
         }
-        Some(Kind::Refused(_)) => SqlError::new(
-            SqlState::SERIALIZATION_FAILURE,
-            "the transaction was aborted by another that waited for it too long",
-        )
-        .with_hint("The transaction might succeed if retried."),
+        Some(Kind::Refused(_)) => recovered(),
         Some(Kind::TooOld(old)) => {
             let now = kv.clock().physical();
             let oldest = Timestamp(old.floor);
@@ -338,11 +342,7 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
             ))
         }
         Some(Kind::DiskFull(full)) => disk_full(full),
-        Some(Kind::ClockSkew(_)) => {
-            SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the clocks of the cluster disagree")
-                .with_detail(format!("{text}."))
-                .with_hint("Check time synchronisation on every node.")
-        }
+        Some(Kind::ClockSkew(_)) => clock(&format!("{text}.")),
         Some(
             Kind::NotLeader(_)
             | Kind::StaleRoute(_)

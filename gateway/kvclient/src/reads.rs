@@ -158,21 +158,14 @@ impl ReadSet {
 
     /// The checks that show everything unchanged since `read_at`.
     pub fn checks(&self, read_at: Timestamp) -> Vec<pb::ReadCheck> {
-        let key = |key: &Bytes| pb::ReadCheck {
-            present: false,
-            held: None,
-            start: key.clone(),
-            end: Bytes::new(),
-            read_at: read_at.0,
-        };
-        let span = |(start, end): (&Bytes, &Bytes)| pb::ReadCheck {
-            present: false,
-            held: None,
+        let check = |start: &Bytes, end: &Bytes| pb::ReadCheck {
             start: start.clone(),
             end: end.clone(),
             read_at: read_at.0,
+            ..Default::default()
         };
-        self.keys.iter().map(key).chain(self.spans.iter().map(span)).collect()
+        let keys = self.keys.iter().map(|key| check(key, &Bytes::new()));
+        keys.chain(self.spans.iter().map(|(start, end)| check(start, end))).collect()
     }
 }
 

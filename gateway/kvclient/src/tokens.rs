@@ -136,8 +136,7 @@ pub(crate) fn sign_of_life(token: &str) -> Option<Bytes> {
 
 /// The keys of all tokens.
 pub fn all() -> Span {
-    let first = keys::system_prefix(SystemClass::CommitTokens);
-    Span::new(first.clone(), keys::prefix_end(&first))
+    Span::of_prefix(keys::system_prefix(SystemClass::CommitTokens))
 }
 
 /// Whether a token's row is still retained at `now`.
@@ -328,9 +327,6 @@ impl KvClient {
                 }
             }
         }
-        if let Some(intent) = txn.intent() {
-            self.clone().commit(intent).await?;
-        }
-        Ok(count)
+        txn.commit_writes().await.map(|()| count)
     }
 }
