@@ -188,7 +188,7 @@ impl<M: Machine> Driver<M> {
                 Action::Route { call, keys, checks } => {
                     let kv = self.kv.clone();
                     self.pending.push(Box::pin(async move {
-                        vec![Input::Routed(call, kv.groups(keys, checks).await)]
+                        vec![Input::Routed(call, kv.groups(keys, checks).await.unwrap_or_default())]
                     }));
                 }
                 Action::Clear { call, lock, wait } => {
@@ -214,9 +214,6 @@ impl<M: Machine> Driver<M> {
     /// Sends the requests of one step, in one call per node. Each node's answer is handled
     /// separately.
     fn send(&mut self, sends: Vec<(CallId, Outgoing)>) {
-        if sends.is_empty() {
-            return;
-        }
         let sends = self.refuse_if_outlived(sends);
         if sends.is_empty() {
             return;
@@ -527,30 +524,27 @@ impl KvClient {
         }
     }
 
-    /// Groups keys and checks by range for a machine; empty if the routes cannot be found now.
-    async fn groups(&self, keys: Vec<bytes::Bytes>, checks: Vec<pb::ReadCheck>) -> Vec<Group> {
+    /// Groups keys and checks by range for a machine; `None` if the routes cannot be found now.
+    async fn groups(
+        &self,
+        keys: Vec<bytes::Bytes>,
+        checks: Vec<pb::ReadCheck>,
+    ) -> Option<Vec<Group>> {
         let mut groups: BTreeMap<bytes::Bytes, Group> = BTreeMap::new();
         let mut keys = keys.into_iter().peekable();
         while let Some(key) = keys.next() {
-            let Ok(route) = self.sender().route(&key).await else {
-                return Vec::new();
-            };
+            let route = self.sender().route(&key).await.ok()?;
             let following =
                 std::iter::from_fn(|| keys.next_if(|next_key| covers(&route.range, next_key)));
             let group = groups.entry(route.range.start.clone()).or_default();
             group.keys.extend([key].into_iter().chain(following));
         }
-        let Ok(by_range) = self.group_checks(checks).await else {
-            return Vec::new();
-        };
-        for (key, checks) in by_range {
-            let Ok(route) = self.sender().route(&key).await else {
-                return Vec::new();
-            };
+        for (key, checks) in self.group_checks(checks).await.ok()? {
+            let route = self.sender().route(&key).await.ok()?;
             let start = route.range.start.clone();
             groups.entry(start).or_default().checks.extend(checks);
         }
-        groups.into_values().collect()
+        Some(groups.into_values().collect())
     }
 
     /// Resolves a blocking lock and returns its verdict; `None` while it is undecided.

@@ -7,7 +7,7 @@
 //! collected waits may be stale; a transaction is then aborted needlessly, which is safe. A
 //! transaction that has sent a prepare waits for no row lock, so it is never the victim (P13).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -236,30 +236,26 @@ impl Graph {
         // reached.
         let mut reached: BTreeMap<TxnId, (TxnId, &pb::RowLock)> = BTreeMap::new();
         let mut seen = BTreeSet::from([start]);
-        let mut front = vec![start];
-        while !front.is_empty() {
-            let mut next = Vec::new();
-            for from in front {
-                for (lock, blockers) in self.waits.get(&from).into_iter().flatten() {
-                    for to in blockers {
-                        if *to == start {
-                            let mut cycle = vec![lock.clone()];
-                            let mut at = from;
-                            while let Some((before, lock)) = reached.get(&at) {
-                                cycle.push((*lock).clone());
-                                at = *before;
-                            }
-                            cycle.reverse();
-                            return Some(cycle);
+        let mut front = VecDeque::from([start]);
+        while let Some(from) = front.pop_front() {
+            for (lock, blockers) in self.waits.get(&from).into_iter().flatten() {
+                for to in blockers {
+                    if *to == start {
+                        let mut cycle = vec![lock.clone()];
+                        let mut at = from;
+                        while let Some((before, lock)) = reached.get(&at) {
+                            cycle.push((*lock).clone());
+                            at = *before;
                         }
-                        if seen.insert(*to) {
-                            reached.insert(*to, (from, lock));
-                            next.push(*to);
-                        }
+                        cycle.reverse();
+                        return Some(cycle);
+                    }
+                    if seen.insert(*to) {
+                        reached.insert(*to, (from, lock));
+                        front.push_back(*to);
                     }
                 }
             }
-            front = next;
         }
         None
     }

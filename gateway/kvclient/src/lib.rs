@@ -264,14 +264,6 @@ impl KvClient {
         }
     }
 
-    fn run_program(
-        &self,
-        program: &ScanProgram,
-        rows: &[(Bytes, Bytes)],
-    ) -> Result<(Bytes, bool), SqlError> {
-        self.sql.run_program(program, rows)
-    }
-
     fn read_error(&self, failure: Failure) -> SqlError {
         errors::of_read(self, &failure)
     }

@@ -239,7 +239,7 @@ impl Sender {
         let cached = self.cache.lock().find(key);
         match cached {
             Some(route) => Ok(route),
-            None => Box::pin(self.locate(key, &[], |cache| cache.find(key))).await,
+            None => Box::pin(self.locate(key)).await,
         }
     }
 
@@ -302,12 +302,7 @@ impl Sender {
         }
     }
 
-    async fn locate(
-        &self,
-        start: &[u8],
-        end: &[u8],
-        found: impl Fn(&RangeCache) -> Option<Route>,
-    ) -> Result<Route, Failure> {
+    async fn locate(&self, key: &[u8]) -> Result<Route, Failure> {
         let mut why = String::from("no node is known");
         for attempt in 0..LOCATE_ATTEMPTS {
             self.refuse_if_off()?;
@@ -316,8 +311,8 @@ impl Sender {
             for node in sure.into_iter().chain(suspects) {
                 self.health.claim_probe(node);
                 let body = node_request::Body::Locate(pb::LocateRequest {
-                    start: Bytes::copy_from_slice(start),
-                    end: Bytes::copy_from_slice(end),
+                    start: Bytes::copy_from_slice(key),
+                    end: Bytes::new(),
                     limit: LOCATE_RANGES,
                     exact: false,
                 });
@@ -329,7 +324,7 @@ impl Sender {
                             for route in located.routes {
                                 cache.insert(route);
                             }
-                            if let Some(route) = found(&cache) {
+                            if let Some(route) = cache.find(key) {
                                 return Ok(route);
                             }
                             why = String::from("the meta range does not know it yet");

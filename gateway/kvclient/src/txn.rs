@@ -376,7 +376,7 @@ impl Txn {
     /// Ends the transaction and releases its row locks.
     pub fn end(&self) {
         self.locks.release();
-        self.state.lock().assigned.iter().for_each(|assigned| assigned.end());
+        self.state.lock().assigned.iter().for_each(|assigned| assigned.holder.end());
     }
 
     /// Locks the rows written so far, because the transaction can no longer be retried
@@ -664,10 +664,4 @@ pub(crate) struct Assigned {
     pub(crate) id: u64,
     /// Holds the lock on the id's sign of life.
     pub(crate) holder: Txn,
-}
-
-impl Assigned {
-    pub(crate) fn end(&self) {
-        self.holder.end();
-    }
 }

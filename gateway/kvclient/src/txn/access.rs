@@ -142,7 +142,7 @@ impl Txn {
     /// Runs a scan's program, if it has one, over a page of rows.
     pub(crate) fn with_program(&self, req: &ScanRequest, page: ScanPage) -> SqlResult<ScanPage> {
         let Some(program) = &req.program else { return Ok(page) };
-        let (output, go_on) = self.kv.run_program(program, &page.rows)?;
+        let (output, go_on) = self.kv.sql.run_program(program, &page.rows)?;
         let resume = page.resume.filter(|_| go_on);
         Ok(ScanPage { rows: Vec::new(), output: Some(output), resume, ..page })
     }
