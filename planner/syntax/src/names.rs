@@ -3,8 +3,6 @@
 
 use sqlparser::ast::{self, Expr as SqlExpr, Ident, SelectItem, SetExpr};
 
-/// A schema that nothing is in but the table of a statement's own rows.
-pub const OWN_SCHEMA: &str = "quorate_own";
 /// The function that reports the outcome of a commit token.
 pub const TXN_STATUS: &str = "txn_status";
 

@@ -106,7 +106,6 @@ INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     SERIALIZATION_FAILURE = "40001", "run the transaction again";
     STATEMENT_COMPLETION_UNKNOWN = "40003", "whether it was committed is not known";
     DEADLOCK_DETECTED = "40P01", "deadlock";
-    SYNTAX_ERROR_OR_ACCESS_RULE = "42000", "syntax error or access rule violation";
     SYNTAX_ERROR = "42601", "not SQL";
     INSUFFICIENT_PRIVILEGE = "42501", "not allowed";
     CANNOT_COERCE = "42846", "no cast between the types";

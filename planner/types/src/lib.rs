@@ -531,15 +531,6 @@ impl PgType {
         (named.arrow() == *field.data_type()).then_some(named)
     }
 
-    /// The type to report to a client for a result column: with a modifier only if the field names
-    /// one.
-    pub fn shown_of_field(field: &Field) -> SqlResult<PgType> {
-        match Self::named_on(field) {
-            Some(named) => Ok(named),
-            None => Self::of_field(field).map(|ty| ty.without_modifier()),
-        }
-    }
-
     /// An Arrow field of this type that remembers it.
     pub fn field(&self, name: impl Into<String>, nullable: bool) -> Field {
         Field::new(name, self.arrow(), nullable).with_metadata(self.metadata())
