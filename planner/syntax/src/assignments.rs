@@ -75,7 +75,7 @@ fn inserted(tokens: &[TokenWithSpan], insert: usize) -> Option<(std::ops::Range<
 }
 
 /// The places of tokens that are in no brackets and no CASE; those that close count as outside.
-fn outermost(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usize, i32)> {
+pub(crate) fn outermost(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usize, i32)> {
     let depths = tokens.iter().scan(0, |depth, token| {
         match token.token {
             Token::LParen | Token::LBracket => *depth += 1,

@@ -4,6 +4,7 @@
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::reader::Reader;
 use crate::tokens::{is_word, word};
 
 /// What stands around the first bound of a BETWEEN whose bounds may stand in any order.
@@ -395,19 +396,8 @@ fn do_nothing(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) -> SqlResult<
 
 /// Where the AND of a BETWEEN stands.
 fn and_after(tokens: &[TokenWithSpan]) -> Option<usize> {
-    let mut depth = 0_i32;
-    tokens.iter().position(|token| {
-        match &token.token {
-            Token::LParen | Token::LBracket => depth += 1,
-            Token::RParen | Token::RBracket => depth -= 1,
-            _ => match word(token).as_deref() {
-                Some("case") => depth += 1,
-                Some("end") => depth -= 1,
-                _ => {}
-            },
-        }
-        depth == 0 && is_word(Some(token), "and")
-    })
+    let mut outside = crate::assignments::outermost(tokens);
+    outside.find(|(at, depth)| *depth == 0 && is_word(tokens.get(*at), "and")).map(|(at, _)| at)
 }
 
 /// The colon of a slice. Where a bound is missing, it goes as far as there can be elements.
@@ -443,16 +433,8 @@ fn first_item_query(tokens: &[TokenWithSpan]) -> Option<usize> {
     if open.token != Token::LParen || item.token != Token::LParen || !is_query {
         return None;
     }
-    let mut depth = 0;
-    let end = tokens.iter().skip(1).position(|token| {
-        match token.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth -= 1,
-            _ => {}
-        }
-        depth == 0
-    })?;
-    (tokens.get(end + 2)?.token == Token::Comma).then_some(end + 1)
+    let end = Reader::new(&tokens[2..], "").until_closed()?.len() + 2;
+    (tokens.get(end + 1)?.token == Token::Comma).then_some(end)
 }
 
 fn is_table(token: Option<&TokenWithSpan>) -> bool {
