@@ -28,7 +28,7 @@ pub fn identifier_sql(name: &str) -> String {
 }
 
 /// The name of a schema. It is displayed without its database.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct SchemaName {
     /// The database, in the whole catalog and outside the first database.
@@ -84,7 +84,7 @@ impl fmt::Display for SchemaName {
 
 /// The name of an object with its schema. As in PostgreSQL's messages, it is displayed without the
 /// schema. A clone allocates nothing.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct QualifiedName(Arc<(SchemaName, String)>);
 
 impl QualifiedName {
