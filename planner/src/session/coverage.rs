@@ -38,7 +38,7 @@ impl<T> Listing<T> {
 impl Coverage {
     /// What a session has asked for.
     pub(super) fn of(session: &SessionValues) -> Self {
-        match session.setting_in_use(PARTIAL_REPORTS).as_deref() {
+        match session.setting(PARTIAL_REPORTS).as_deref() {
             Some("on") => Self::Answering,
             _ => Self::Whole,
         }

@@ -171,12 +171,6 @@ impl SessionValues {
         }
     }
 
-    /// A setting as the running routine sees it.
-    pub(super) fn setting_in_use(&self, name: &str) -> Option<String> {
-        let setting = self.routines.as_ref().and_then(|routines| routines.overrides.setting(name));
-        setting.map(str::to_owned).or_else(|| self.settings.as_ref()?.get(name).ok())
-    }
-
     /// The session after the statement's calls of `set_config`, if there were any.
     pub(super) fn after_set_config(&self) -> Option<Self> {
         let known = self.routines.as_ref().map_or(0, |routines| routines.configured);
@@ -242,7 +236,7 @@ impl SessionValues {
             session.routines.iter_mut().for_each(|routines| routines.overrides.role = Some(role));
         }
         if session.context.role != self.context.role
-            && let Some(written) = self.setting_in_use("search_path")
+            && let Some(written) = self.setting("search_path")
             && let Some(written) = SearchPath::parse(&written)
         {
             session.take_path(&written);
@@ -278,7 +272,7 @@ impl Host for SessionValues {
 
     fn purpose(&self) -> Purpose {
         let routines = self.hosting().0;
-        let setting = self.setting_in_use("row_security");
+        let setting = self.setting("row_security");
         let is_off = |value: String| from_text(&value, PgType::Bool) == Ok(Datum::Bool(false));
         let viewer = Viewer { role: self.context.role, row_security: !setting.is_some_and(is_off) };
         Purpose { past: routines.past, viewer: Some(viewer), ..Purpose::default() }

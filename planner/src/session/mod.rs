@@ -442,7 +442,7 @@ impl Session for SessionValues {
 
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()> {
         demands.check_views(&self.context.catalog, || {
-            let kinds = self.setting_in_use(settings::RESTRICTED_KINDS);
+            let kinds = self.setting(settings::RESTRICTED_KINDS);
             kinds.is_some_and(|kinds| settings::restricts_views(&kinds))
         })?;
         self.admission.as_ref().map_or(Ok(()), |admission| admission.admit(demands, txn))

@@ -149,9 +149,7 @@ impl Sequences {
     ) -> Result<T, SqlError> {
         retrying(|| async {
             let txn = Txn::begin(self.kv.clone(), true);
-            let stored = txn.get(vec![def.key()]).await?.pop().flatten();
-            let state = stored.map(|bytes| decode_state(&bytes)).transpose()?;
-            let (answer, after) = step(state.unwrap_or_else(|| def.beginning()))?;
+            let (answer, after) = step(sequence_state(&txn, def).await?)?;
             txn.write(WriteOp::put(def.key(), after.encode()))?;
             txn.commit_writes().await.map(|()| answer)
         })
@@ -409,7 +407,7 @@ impl Access {
                     let table = id.and_then(|id| self.catalog.table_by_id(id));
                     match table {
                         Some(table) => not_a_sequence(&table.name),
-                        None => undefined(&oid.to_string()),
+                        None => SqlError::undefined_written_relation(&oid.to_string()),
                     }
                 })
             }
@@ -417,15 +415,11 @@ impl Access {
                 let name = object_named(text, names)?;
                 self.catalog.sequence(&name).ok_or_else(|| match self.catalog.is_taken(&name) {
                     true => not_a_sequence(&name),
-                    false => undefined(text),
+                    false => SqlError::undefined_written_relation(text),
                 })
             }
         }
     }
-}
-
-fn undefined(name: &str) -> SqlError {
-    SqlError::undefined_written_relation(name)
 }
 
 fn not_a_sequence(name: &QualifiedName) -> SqlError {
@@ -536,18 +530,16 @@ impl SequenceAccess for Access {
         let def = self.find(of)?.clone();
         self.check_session(&def)?;
         Ok(Box::pin(async move {
-            if let Some((txn, counter)) = self.keeper(&def) {
-                let state = counter.position(txn, &def).await?;
-                return Ok((state.last, state.called));
-            }
-            if has_counter(&def) {
+            let kv = &self.sequences.kv;
+            let state = if let Some((txn, counter)) = self.keeper(&def) {
+                counter.position(txn, &def).await?
+            } else if has_counter(&def) {
                 self.session.ahead.clear();
-                let state = self.sequences.kv.counter_position(&def).await?;
-                return Ok((state.last, state.called));
-            }
-            // With a cache, other nodes may be further on. PostgreSQL shows the reserved end too.
-            let txn = Txn::begin(self.sequences.kv.clone(), true);
-            let state = sequence_state(&txn, &def).await?;
+                kv.counter_position(&def).await?
+            } else {
+                // Other nodes may be further on. PostgreSQL shows the reserved end too.
+                sequence_state(&Txn::begin(kv.clone(), true), &def).await?
+            };
             Ok((state.last, state.called))
         }))
     }

@@ -203,39 +203,20 @@ impl Definitions {
     /// # Errors
     /// A definition cannot be encoded.
     pub fn writes(&self) -> Result<Vec<WriteOp>, SqlError> {
-        let mut writes = Vec::new();
-        for def in &self.schemas {
-            writes.push(codec::put_schema(def)?);
-        }
-        for def in &self.types {
-            writes.push(codec::put_type(def)?);
-        }
-        for def in &self.collations {
-            writes.push(codec::put_collation(def)?);
-        }
-        for SequenceBackup { definition, last, called } in &self.sequences {
-            writes.push(codec::put_sequence(definition)?);
+        let sequence = |SequenceBackup { definition, last, called }: &SequenceBackup| {
             let state = SequenceState { last: *last, called: *called };
-            writes.push(WriteOp::put(definition.key(), state.encode()));
-        }
-        for view in &self.views {
-            writes.push(codec::put_view(view)?);
-        }
-        for def in &self.routines {
-            writes.push(codec::put_routine(def)?);
-        }
-        for def in &self.listed {
-            writes.push(codec::put_listed(def)?);
-        }
-        for role in &self.roles {
-            writes.push(codec::put_role(role)?);
-        }
-        for def in &self.access {
-            writes.push(codec::put_access(def)?);
-        }
-        if !self.system.is_empty() {
-            writes.push(codec::put_system(&self.system)?);
-        }
-        Ok(writes)
+            [codec::put_sequence(definition), Ok(WriteOp::put(definition.key(), state.encode()))]
+        };
+        (self.schemas.iter().map(codec::put_schema))
+            .chain(self.types.iter().map(codec::put_type))
+            .chain(self.collations.iter().map(codec::put_collation))
+            .chain(self.sequences.iter().flat_map(sequence))
+            .chain(self.views.iter().map(codec::put_view))
+            .chain(self.routines.iter().map(codec::put_routine))
+            .chain(self.listed.iter().map(codec::put_listed))
+            .chain(self.roles.iter().map(codec::put_role))
+            .chain(self.access.iter().map(codec::put_access))
+            .chain((!self.system.is_empty()).then(|| codec::put_system(&self.system)))
+            .collect()
     }
 }

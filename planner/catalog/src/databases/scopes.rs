@@ -153,7 +153,8 @@ impl CatalogSnapshot {
     /// A catalog without objects, of the same database.
     #[must_use]
     pub fn emptied(&self) -> Self {
-        let mut empty = Self::default().with_access(self.access().clone());
+        let mut empty = Self::default();
+        empty.access = Arc::clone(self.access());
         empty.home_id = self.home_id;
         empty.locales = Arc::clone(&self.locales);
         empty

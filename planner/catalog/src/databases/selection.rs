@@ -289,18 +289,10 @@ impl Definitions {
         let mut needed = BTreeSet::new();
         while let Some(id) = open.pop().or_else(|| self.missing_cast(&needed, there)) {
             if needed.insert(id) {
-                open.extend(
-                    self.types
-                        .iter()
-                        .filter(|def| def.id == id)
-                        .flat_map(|def| self.needed_by(def)),
-                );
-                open.extend(
-                    self.routines
-                        .iter()
-                        .filter(|def| def.id == id)
-                        .flat_map(|def| self.needed_by(def)),
-                );
+                let types = self.types.iter().filter(|def| def.id == id);
+                open.extend(types.flat_map(|def| self.needed_by(def)));
+                let routines = self.routines.iter().filter(|def| def.id == id);
+                open.extend(routines.flat_map(|def| self.needed_by(def)));
                 let listed = self.listed.iter().filter(|def| def.id == id);
                 open.extend(listed.flat_map(|def| self.needed_by(def)));
             }

@@ -407,12 +407,6 @@ impl CatalogSnapshot {
             .filter_map(|id| self.routine_by_id(*id))
     }
 
-    /// Returns the catalog with these roles and rights.
-    #[must_use]
-    pub fn with_access(self, access: impl Into<Arc<Access>>) -> Self {
-        Self { access: access.into(), ..self }
-    }
-
     /// Roles, and what they may do.
     pub fn access(&self) -> &Arc<Access> {
         depend_on_all();
