@@ -15,6 +15,7 @@ use quorate_catalog::roles::privileges::check_needs;
 use quorate_catalog::roles::restricted::is_restricted;
 use quorate_catalog::roles::{FIRST, On, role_oid};
 use quorate_catalog::routines::{RoutineDef, built_in};
+use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::store::lookups::Dependencies;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_procedural::{Compiled, Host, Request, Response, Undo};
@@ -260,6 +261,19 @@ impl SessionValues {
     }
 }
 
+/// Refuses a caller's path that could choose the objects of a routine which the migration has
+/// marked.
+fn check_path(def: &RoutineDef, path: &[String]) -> SqlResult<()> {
+    let is_own = |schema: &String| [def.name.schema(), PUBLIC, PG_CATALOG].contains(&&**schema);
+    let has_path = || def.properties.settings.iter().any(|(name, _)| name == "search_path");
+    if def.written.is_none() || has_path() || path.iter().all(is_own) {
+        return Ok(());
+    }
+    let message = format!("{} {} refuses this search path", def.kind.word(), def.name.sql());
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Give it SET search_path, or repeat its CREATE OR REPLACE."))
+}
+
 fn is_on(value: &str) -> bool {
     from_text(value, PgType::Bool) == Ok(Datum::Bool(true))
 }
@@ -330,6 +344,7 @@ impl Host for SessionValues {
         let (routines, catalog, _) = self.hosting();
         let properties = &def.properties;
         let schema = def.name.schema();
+        check_path(def, &self.context.path)?;
         if !properties.is_security_definer
             && properties.settings.is_empty()
             && (!routines.is_background || schema == PUBLIC)

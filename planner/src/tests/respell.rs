@@ -135,6 +135,11 @@ fn a_converted_body_gets_its_text_back_and_a_path_unless_it_may_follow_another()
     block_on(db.run("CREATE SCHEMA tenant")).unwrap();
     block_on(db.run("CREATE TABLE tenant.invoice (id int)")).unwrap();
     assert!(lifted(&db, 45).routine_by_id(def.id).unwrap().properties.settings.is_empty());
+
+    let mut definer = def.clone();
+    definer.properties.is_security_definer = true;
+    db.store.load(vec![codec::put_routine(&definer).unwrap()]);
+    assert!(lifted(&db, 45).routine_by_id(def.id).unwrap().written.is_some());
 }
 
 #[test]

@@ -32,7 +32,9 @@ const FORMAT: u32 = 23;
 /// Gives the resolved bodies of a database their written text back. A row that was stored beside
 /// nodes of 0.1.0 has that as its body, and no form.
 pub(crate) fn restore(catalog: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
-    for def in catalog.routines().filter(|def| def.written.is_some()) {
+    let has_two_bodies =
+        |def: &RoutineDef| def.written.is_some() && def.form != Some(BodyForm::Text);
+    for def in catalog.routines().filter(|def| has_two_bodies(def)) {
         let mut new = RoutineDef { form: Some(BodyForm::Text), ..RoutineDef::clone(def) };
         if let Some(written) = new.written.take().filter(|_| def.form.is_some()) {
             new.body = written;
@@ -75,7 +77,8 @@ fn named_schemas<'c>(catalog: &'c CatalogSnapshot, def: &RoutineDef) -> BTreeSet
 }
 
 /// Gives a routine its own schema and `public` as its path, unless another schema has an object
-/// that the body may mean. With a path, it could use the wrong one of them.
+/// that the body may mean. With a path, it could use the wrong one of them. If such a routine
+/// may run with an owner's rights, it is marked to refuse the paths of other schemas.
 fn set_path(def: &mut RoutineDef, catalog: &CatalogSnapshot) -> Option<SqlError> {
     let named = named_schemas(catalog, def);
     let is_exposed = def.properties.is_security_definer || !named.is_empty();
@@ -86,6 +89,13 @@ fn set_path(def: &mut RoutineDef, catalog: &CatalogSnapshot) -> Option<SqlError>
     let mut path = vec![def.name.schema(), PUBLIC, TEMPORARY];
     path.dedup();
     if let Some(other) = named.iter().find(|schema| !path.contains(*schema)) {
+        let definers = catalog.routines().filter(|def| def.properties.is_security_definer);
+        let definers = Vec::from_iter(definers.map(|def| def.id));
+        if catalog.with_callees(&definers).iter().any(|callee| callee.id == def.id) {
+            def.written = Some(def.body.clone());
+            let message = format!("{routine} refuses a search path that may lead to {other}");
+            return Some(crate::warning(message).with_hint("Give it SET search_path."));
+        }
         let message = format!("{routine} follows the search path, which may lead to {other}");
         let hint = "Give it SET search_path, unless its callers may choose its objects.";
         return Some(crate::warning(message).with_hint(hint));

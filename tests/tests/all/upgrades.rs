@@ -56,7 +56,7 @@ async fn routines_keep_their_callees_and_only_changed_indexes_are_rebuilt() {
     let _permit = permit::light().await;
     let (demo, _folder) = upgraded("format-23-meanings").await;
     let calls = [
-        "add_invoice follows the search path, which may lead to tenant",
+        "add_invoice refuses a search path that may lead to tenant",
         "digest_of now calls public.hashtext",
         "executed may call the built-in hashtext",
     ];
@@ -79,9 +79,13 @@ async fn the_dump_of_an_upgraded_database_loads() {
         return;
     };
     let (demo, folder) = upgraded("format-23-meanings").await;
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    // An extension has these names, so the changelog asks for others.
+    let renames = "ALTER TYPE public.halfvec RENAME TO own_halfvec;
+        ALTER FUNCTION public.subvector(vector, int, int) RENAME TO own_subvector";
+    client.batch_execute(renames).await.expect(renames);
     let file = folder.path().join("dump.sql");
     assert!(Command::new(pg_dump).arg("-f").arg(&file).arg(demo.url()).status().unwrap().success());
-    let client = bank::connect(demo.url()).await.expect("it answers");
     client.batch_execute("CREATE DATABASE loaded").await.expect("it is made");
     let url = format!("{}/loaded", demo.url().rsplit_once('/').expect("a URL").0);
     let mut load = Command::new(psql);

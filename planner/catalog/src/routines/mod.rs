@@ -207,7 +207,8 @@ pub struct RoutineDef {
     /// `None` for an aggregate, and for a body that has not been lifted yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub form: Option<BodyForm>,
-    /// A second spelling of the body. Only a catalog that is not lifted has one.
+    /// The body as it was written, if the migration could not choose a search path for it. Without
+    /// one of its own, the routine then runs only along its schema and `public`.
     #[serde(default, alias = "resolved", skip_serializing_if = "Option::is_none")]
     pub written: Option<String>,
     /// The other clauses.
