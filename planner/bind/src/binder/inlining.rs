@@ -114,6 +114,7 @@ impl Binder<'_> {
             && !def.returns_set
             && !properties.is_security_definer
             && properties.settings.is_empty()
+            && def.written.is_none()
             && call.result != PgType::Void
             && RowType::in_type(call.result).is_none();
         if !is_plain
