@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 pub struct ObjectId(pub u64);
 
 /// An index of a table; the primary key is index [`IndexId::PRIMARY`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
+)]
 pub struct IndexId(pub u32);
 
 /// A column of a table; never reused, so that old rows stay readable.

@@ -12,7 +12,7 @@ use crate::ids::{ColumnId, IndexId};
 use crate::tables::recorded::{self, RecordedIndex};
 
 /// How far an index has come; only a public one is read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum IndexState {
     /// The index is being backfilled, and writers are blocked.
     Building,
@@ -25,6 +25,7 @@ pub enum IndexState {
     /// Writers maintain the index, but readers do not use it: it is being backfilled concurrently.
     WriteOnly,
     /// Complete.
+    #[default]
     Public,
     /// Complete for all but the transaction that makes it, whose snapshot may be older. Not stored.
     Unread,
@@ -100,7 +101,7 @@ pub struct Noted {
 
 /// An index. Its keys are its columns followed, unless it is unique and none is NULL, by those
 /// primary key columns that are not among them.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IndexDef {
     /// The index's id within the table.
     pub id: IndexId,
@@ -190,31 +191,7 @@ impl IndexDef {
 
     /// A complete index that rows may share values in.
     pub fn of(id: IndexId, name: QualifiedName, columns: Vec<IndexColumn>) -> Self {
-        Self {
-            id,
-            name,
-            columns,
-            unique: false,
-            constraint: false,
-            state: IndexState::Public,
-            primary: false,
-            comment: None,
-            predicate: None,
-            include: Vec::new(),
-            nulls_equal: false,
-            deferred: None,
-            hash: false,
-            noted: None,
-            inverted: None,
-            training: None,
-            ordered_as: None,
-            replaces: None,
-            oid_number: None,
-            stale: false,
-            is_filled: false,
-            exclusion: None,
-            recorded: RecordedIndex::default(),
-        }
+        Self { id, name, columns, ..Self::default() }
     }
 
     /// The place of the index's oid among those of its table.

@@ -355,7 +355,7 @@ pub struct Membership {
 }
 
 /// A role.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleDef {
     /// The role's id.
     pub id: ObjectId,
@@ -395,21 +395,7 @@ pub struct RoleDef {
 impl RoleDef {
     /// A role without a password, memberships or settings.
     pub fn new(id: ObjectId, name: &str, can: Attributes) -> Self {
-        let (member_of, defaults, settings) = Default::default();
-        Self {
-            id,
-            name: name.to_owned(),
-            can,
-            sessions_max: None,
-            password: None,
-            valid_until_us: None,
-            member_of,
-            defaults,
-            hides_routines: false,
-            outlived_others: false,
-            settings,
-            comment: None,
-        }
+        Self { id, name: name.to_owned(), can, ..Self::default() }
     }
 
     /// `pg_roles.oid`

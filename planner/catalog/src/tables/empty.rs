@@ -1,6 +1,5 @@
 //! Tables without keys, and without the work of unfinished changes.
 
-use quorate_proto::Timestamp;
 use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
 
@@ -23,34 +22,9 @@ pub fn bare_table(id: ObjectId, name: &QualifiedName, defs: Vec<ColumnDef>) -> T
         storage_id: id,
         next_column_id: defs.len() as u32 + 1,
         columns: defs,
-        indexes: Vec::new(),
         next_index_id: IndexId::PRIMARY.0,
-        comment: None,
-        gc_window_s: None,
-        replicas: None,
-        constraints: None,
-        places: Default::default(),
-        storage_since: Timestamp::ZERO,
-        checks: Vec::new(),
-        foreign_keys: Vec::new(),
-        computed: Vec::new(),
-        before: None,
-        not_null_then: Vec::new(),
-        valid_then: Vec::new(),
-        held: false,
-        partitioning: None,
-        partition_of: None,
-        parents: Vec::new(),
-        materialized: None,
-        fills: Vec::new(),
         resolved: true,
-        sharding: None,
-        reference: None,
-        rules: Default::default(),
-        locale: None,
-        expiry: None,
-        recorded: Default::default(),
-        damage: None,
+        ..TableDef::default()
     }
 }
 

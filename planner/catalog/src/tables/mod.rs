@@ -103,7 +103,7 @@ impl ForeignKeyDef {
 /// * Column ids and names are unique; index ids and names are unique.
 /// * `indexes[0]` is the primary key: its columns are NOT NULL, and include the shard key.
 /// * Every index column is a column of the table.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableDef {
     /// The table's id: what `pg_class.oid` is derived from.
     pub id: ObjectId,
