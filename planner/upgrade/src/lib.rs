@@ -1,7 +1,7 @@
 //! The migration: lifts a catalog that an earlier release has stored to the definitions that all
 //! other code expects. Nothing here does I/O, and no other crate knows the old forms.
 //!
-//! A catalog without a level means what it means to the release that has written it. Whoever reads
+//! A catalog without a level means what it means to the release that has written it. Each reader of
 //! one calls [`lift`], which is deterministic and idempotent, and whose rows mean the same to that
 //! release. Once the cluster has the format of [`LEVEL`], one commit stores the rows of
 //! [`complete`], and with them the level (rule D10).

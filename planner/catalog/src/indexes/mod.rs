@@ -156,7 +156,7 @@ pub struct IndexDef {
     /// What the index's oid is derived from, if that is not its id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oid_number: Option<u32>,
-    /// Its entries may differ from its expressions' results. No query reads it until it is rebuilt.
+    /// Whether entries may differ from the expressions' results. No query reads such an index.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,
     /// A restore has computed the entries of this stale index, so it can check keys already.

@@ -4,18 +4,13 @@
 //! The members of an extension have the place of its schema. They also work without that, and then
 //! come last. A user's object that wins wrongly runs its code with the rights of other roles.
 
-use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
 use quorate_types::simple::is_of_extension;
 
 use super::{Names, is_temporary};
 use crate::extensions;
 use crate::schemas::PG_CATALOG;
-
-/// Whether a column can have a built-in type of this name.
-pub(crate) fn is_built_in_type(name: &str) -> bool {
-    PgType::by_name(name).is_some_and(|ty| !matches!(ty, PgType::Unknown | PgType::Void))
-}
+use crate::types::is_built_in_type;
 
 impl Names<'_> {
     /// Whether the schema of a built-in object is searched before that of a user's object; `None`

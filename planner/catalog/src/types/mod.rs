@@ -17,8 +17,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::ObjectId;
 use crate::names::Names;
-use crate::names::precedence::is_built_in_type;
 use crate::tables::columns::{CheckDef, DefaultExpr, DomainUse};
+
+/// Whether a column can have a built-in type of this name.
+pub(crate) fn is_built_in_type(name: &str) -> bool {
+    PgType::by_name(name).is_some_and(|ty| !matches!(ty, PgType::Unknown | PgType::Void))
+}
 
 /// A type that a user made.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

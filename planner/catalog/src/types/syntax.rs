@@ -22,11 +22,11 @@ use super::{cast_target, undefined_type};
 use crate::built_in;
 use crate::extensions;
 use crate::names::Names;
-use crate::names::precedence::is_built_in_type;
 use crate::names::syntax::{folded, object_name, object_named, user_type_name};
 use crate::schemas::INFORMATION_SCHEMA;
 use crate::schemas::PG_CATALOG;
 use crate::store::snapshot::CatalogSnapshot;
+use crate::types::is_built_in_type;
 
 /// A type from its syntax; `42704` for types Quorate does not know, `0A000` for known ones it
 /// does not have.
