@@ -15,7 +15,7 @@ SELECT tableoid::regclass FROM d WHERE id = 2;
 -- This index cannot be rebuilt until its duplicate is gone.
 SELECT id FROM u WHERE at::date = '2024-01-01' ORDER BY id;
 REINDEX INDEX one_a_day;
-INSERT INTO u VALUES (3, '2024-01-01 00:00+00');
+DO $$ BEGIN INSERT INTO u VALUES (3, '2024-01-01 00:00+00'); EXCEPTION WHEN SQLSTATE '55000' OR unique_violation THEN NULL; END $$;
 DELETE FROM u WHERE id = 2;
 REINDEX INDEX one_a_day;
 INSERT INTO u VALUES (3, '2024-01-01 00:00+00');
