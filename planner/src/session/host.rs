@@ -15,7 +15,6 @@ use quorate_catalog::roles::privileges::check_needs;
 use quorate_catalog::roles::restricted::is_restricted;
 use quorate_catalog::roles::{FIRST, On, role_oid};
 use quorate_catalog::routines::{RoutineDef, built_in};
-use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::store::lookups::Dependencies;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_procedural::{Compiled, Host, Request, Response, Undo};
@@ -23,7 +22,7 @@ use quorate_rows::plan::Planning;
 use quorate_rows::{Demands, Engine, Nesting, Placement};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::names::PUBLIC;
+use quorate_types::names::{PUBLIC, SchemaName, identifier_sql};
 use quorate_types::text::from_text;
 use quorate_types::{FormatSettings, PgType, style};
 
@@ -261,17 +260,27 @@ impl SessionValues {
     }
 }
 
-/// Refuses a caller's path that could choose the objects of a routine which the migration has
-/// marked.
-fn check_path(def: &RoutineDef, path: &[String]) -> SqlResult<()> {
-    let is_own = |schema: &String| [def.name.schema(), PUBLIC, PG_CATALOG].contains(&&**schema);
-    let has_path = || def.properties.settings.iter().any(|(name, _)| name == "search_path");
-    if def.written.is_none() || has_path() || path.iter().all(is_own) {
-        return Ok(());
+/// A routine that the migration has marked, with its schema and `public` as its path. Refuses a
+/// caller whose own path has another object that the body may mean.
+fn with_home_path(def: &RoutineDef, context: &RunContext) -> SqlResult<RoutineDef> {
+    let RunContext { catalog, path, .. } = context;
+    let home = def.name.schema();
+    let body = def.body.to_lowercase();
+    let words = Vec::from_iter(body.split(|sign: char| !sign.is_alphanumeric() && sign != '_'));
+    let has_namesake = |schema: &String| {
+        let schema = SchemaName::new(schema);
+        let mut names = catalog.ids_in(&schema).filter_map(|id| catalog.name_by_id(id));
+        names.any(|name| words.contains(&name.local().to_lowercase().as_str()))
+    };
+    if path.iter().filter(|schema| ![home, PUBLIC].contains(&schema.as_str())).any(has_namesake) {
+        let message = format!("{} {} refuses this search path", def.kind.word(), def.name.sql());
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("Give it SET search_path, or repeat its CREATE OR REPLACE."));
     }
-    let message = format!("{} {} refuses this search path", def.kind.word(), def.name.sql());
-    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with_hint("Give it SET search_path, or repeat its CREATE OR REPLACE."))
+    let mut def = def.clone();
+    let path = format!("{}, {PUBLIC}, pg_temp", identifier_sql(home));
+    def.properties.settings.push((String::from("search_path"), path));
+    Ok(def)
 }
 
 fn is_on(value: &str) -> bool {
@@ -344,7 +353,11 @@ impl Host for SessionValues {
         let (routines, catalog, _) = self.hosting();
         let properties = &def.properties;
         let schema = def.name.schema();
-        check_path(def, &self.context.path)?;
+        let has_path = || properties.settings.iter().any(|(name, _)| name == "search_path");
+        if def.written.is_some() && !has_path() {
+            let def = with_home_path(def, &self.context)?;
+            return self.within(&def);
+        }
         if !properties.is_security_definer
             && properties.settings.is_empty()
             && (!routines.is_background || schema == PUBLIC)

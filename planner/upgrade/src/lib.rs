@@ -189,7 +189,10 @@ impl Lifting {
         let place = catalog.home().as_ref().map(|name| format!("database \"{name}\": "));
         for mut notice in change.notices {
             notice.message.insert_str(0, place.as_deref().unwrap_or_default());
-            self.warnings.push(notice);
+            // Two reviews may find the same word.
+            if !self.warnings.contains(&notice) {
+                self.warnings.push(notice);
+            }
         }
         let unversioned = |write: WriteOp| match codec::definition_in(&write)? {
             Some(Definition::Table(table)) if let Some(known) = catalog.table_by_id(table.id) => {

@@ -88,7 +88,9 @@ fn set_path(def: &mut RoutineDef, catalog: &CatalogSnapshot) -> Option<SqlError>
     let routine = format!("{} {}", def.kind.word(), def.name.sql());
     let mut path = vec![def.name.schema(), PUBLIC, TEMPORARY];
     path.dedup();
-    if let Some(other) = named.iter().find(|schema| !path.contains(*schema)) {
+    // Indexes and checks rely on one meaning of an immutable routine.
+    let may_follow = def.properties.volatility != Volatility::Immutable;
+    if let Some(other) = named.iter().find(|schema| may_follow && !path.contains(*schema)) {
         let definers = catalog.routines().filter(|def| def.properties.is_security_definer);
         let definers = Vec::from_iter(definers.map(|def| def.id));
         if catalog.with_callees(&definers).iter().any(|callee| callee.id == def.id) {
