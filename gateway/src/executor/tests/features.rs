@@ -74,6 +74,10 @@ async fn a_unique_index_whose_results_have_changed_takes_no_new_key() {
         ("UPDATE name SET written = 'c' WHERE id = 1", Err("55000")),
         ("UPDATE name SET uses = 1", Ok(())),
         ("DELETE FROM name WHERE id = 2", Ok(())),
+        ("CREATE TABLE event (epoch float8)", Ok(())),
+        ("CREATE UNIQUE INDEX ON event (to_timestamp(epoch))", Ok(())),
+        ("INSERT INTO event VALUES (1)", Ok(())),
+        ("INSERT INTO event VALUES (1)", Err("23505")),
     ] {
         let found = run(&mut client, sql).await.map(drop).map_err(|error| error.sqlstate);
         assert_eq!(found.as_ref().map(drop).map_err(|state| state.code()), outcome, "{sql}");

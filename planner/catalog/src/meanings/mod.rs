@@ -44,10 +44,9 @@ pub const SEARCHES: &[&str] = &[
 /// The changes since format 45. The changelog explains each word.
 pub const CHANGES: &[Change] = &[
     Change { format: Feature::CorrectedValues.format(), words: &["unaccent", "ts_lexize"] },
-    Change { format: Feature::CatalogLevel.format(), words: &["to_date", "to_timestamp"] },
     Change {
         format: Feature::CatalogLevel.format(),
-        words: &["big5", "euc_cn", "euc_jp", "koi8u"],
+        words: &["big5", "euc_cn", "euc_jp", "koi8u", "to_date", "to_timestamp"],
     },
 ];
 
@@ -85,7 +84,11 @@ impl CatalogSnapshot {
             return None;
         }
         let changed_in = |text: &str| {
+            // Of `to_timestamp`, the last word, only the calls with a template have changed.
+            let has_template =
+                |word: &str| text.to_lowercase().split(word).skip(1).any(|rest| rest.contains(','));
             word_of(CHANGES.iter().filter(|change| format < change.format), text)
+                .filter(|word| *word != "to_timestamp" || has_template(word))
                 .or_else(|| self.search_without_accents(format, text))
         };
         let is_corrected = Feature::CorrectedValues.is_in(format);
