@@ -21,7 +21,7 @@ use quorate_types::array::{PgArray, array_of, element_of};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::PUBLIC;
-use quorate_types::{Moment, PgType, Simple};
+use quorate_types::{Moment, PgType, Reg, Simple};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::casts::{is_assignable, type_called};
@@ -465,6 +465,7 @@ impl Binder<'_> {
         if let Signature::Any(ret) = first.signature {
             return Ok((Function(first), Vec::new(), ret));
         }
+        let dictionary = PgType::Simple(Simple::Reg(Reg::Dictionary));
         let resolved = match resolve::function(first.name, &types) {
             Err(_) if args.iter().any(|arg| plain_array(arg.ty).is_some()) => {
                 let plain = |arg: Expr| match plain_array(arg.ty) {
@@ -473,6 +474,12 @@ impl Binder<'_> {
                 };
                 let args = args.into_iter().map(plain).collect::<SqlResult<_>>()?;
                 return self.resolve(name, args);
+            }
+            // `unaccent` and `ts_lexize` find their dictionary by its name.
+            Err(error) if types.first().is_some_and(|arg| arg.ty == dictionary) => {
+                let mut args = args;
+                args[0] = self.convert(std::mem::take(&mut args[0]), PgType::Text, false)?;
+                return self.resolve(name, args).map_err(|_| error);
             }
             resolved => resolved?,
         };
