@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
 
 use quorate_gateway::Gateway;
@@ -11,7 +12,8 @@ use quorate_gateway::session::local::LocalSession;
 use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::SqlError;
 use quorate_planner::row::table_spans::table_spans;
-use quorate_proto::{NodeId, pb};
+use quorate_proto::pb::node_request::Body;
+use quorate_proto::{NodeId, NodeService as _, must_rise, pb};
 use quorate_recovery::{Dial, Recovery, RecoveryError};
 use quorate_shard::engine::{RocksConfig, RocksEngine};
 use quorate_shard::log::{LogConfig, RaftEngineLog};
@@ -24,6 +26,10 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use crate::args::ExportArgs;
 use crate::output::say;
 use crate::{clock, output, process, recover};
+
+/// How long the copy of an old folder may take to jump to the newest format.
+const JUMP_TIMEOUT: Duration = Duration::from_secs(60);
+const JUMP_POLL: Duration = Duration::from_millis(50);
 
 /// Why nothing was exported.
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +112,26 @@ async fn reopen(node: Arc<Node>, config: &NodeConfig) -> Result<Arc<Node>, OpenE
     Node::open(config.clone()).await
 }
 
+/// Returns once the copy has a format that it serves in. The other members would hold it back.
+async fn jump_without(node: &Node, others: &[u64]) {
+    while must_rise(node.format()) {
+        for &node_id in others {
+            let standing = pb::NodeStanding::Leaving.into();
+            let request = pb::StandingRequest { node_id, standing, ..Default::default() };
+            let call = pb::Call {
+                cluster_id: node.cluster_id(),
+                timeout_ms: 1_000,
+                node: Some(pb::NodeRequest { body: Some(Body::Standing(request)) }),
+                known_format: quorate_proto::NEWEST_FORMAT,
+                ..Default::default()
+            };
+            // It is refused until the meta range has its leader, and after a recovery.
+            let _ = node.call(call).await;
+        }
+        tokio::time::sleep(JUMP_POLL).await;
+    }
+}
+
 /// Refuses damaged tables, which no backup can hold, or names them and lets the backup skip them.
 async fn leave_out_damaged(gateway: &Gateway, is_allowed: bool) -> Result<(), ExportError> {
     for (table, _) in gateway.catalog().refresh().await?.damaged() {
@@ -170,6 +196,8 @@ async fn export(args: ExportArgs) -> Result<(), ExportError> {
     };
     let recovered = async { Ok::<_, ExportError>(recovery.carry_out(&lost).await?) };
     let ((node, _duties, gateway), plan) = futures::try_join!(serving, recovered)?;
+    // If that takes too long, the gateway says what is in the way.
+    let _ = tokio::time::timeout(JUMP_TIMEOUT, jump_without(&node, &lost)).await;
     gateway.ready().await?;
     let statement = format!("BACKUP INTO '{}'", args.url.replace('\'', "''"));
     let done = async {
