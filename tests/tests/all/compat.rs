@@ -164,8 +164,10 @@ async fn restores_and_answers(format: &Path) {
     client.batch_execute(&restore).await.expect("it is restored");
     let paused =
         "SELECT oid::regclass::text FROM pg_class WHERE 'ttl_pause=true' = ANY (reloptions)";
-    for table in text(&client, paused).await.lines() {
-        text(&client, &format!("ALTER TABLE {table} RESET (ttl_pause)")).await;
+    for client in databases(&demo).await {
+        for table in text(&client, paused).await.lines() {
+            text(&client, &format!("ALTER TABLE {table} RESET (ttl_pause)")).await;
+        }
     }
     answers(format, &demo);
     assert!(demo.terminate().success());
