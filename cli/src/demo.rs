@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use quorate_cli::shell::{self, ShellOptions};
 use quorate_proto::{NodeService, pb};
 use quorate_shard::disk::Reserve;
@@ -50,7 +50,7 @@ pub struct Cluster {
 /// [`ServeError`]
 pub async fn run(args: DemoArgs) -> Result<u8, ServeError> {
     let cluster = Cluster::start(&args, None).await?;
-    cluster.wait_for_replicas().await;
+    cluster.wait_until_ready().await;
     let code = serve(&args, &cluster).await;
     cluster.end().await;
     code
@@ -124,9 +124,10 @@ impl Cluster {
         Ok(Self { folder, nodes, console, password, is_new, _removed_at_the_end: temporary })
     }
 
-    /// Waits until every range has a leader and all its replicas. A new cluster begins with one
-    /// replica on the first node. Kept data may ask for more nodes than there are.
-    async fn wait_for_replicas(&self) {
+    /// Waits until every range has a leader and all its replicas, and every node runs statements.
+    /// A new cluster begins with one replica on the first node. Kept data may ask for more nodes
+    /// than there are, or need an upgrade.
+    async fn wait_until_ready(&self) {
         let waiting = async {
             while !self.is_replicated().await {
                 tokio::time::sleep(REPLICATION_POLL).await;
@@ -134,6 +135,11 @@ impl Cluster {
         };
         if tokio::time::timeout(REPLICATION_TIMEOUT, waiting).await.is_err() {
             eprintln!("quorate: some ranges still lack replicas or a leader; see SHOW RANGES");
+            return;
+        }
+        let ready = try_join_all(self.nodes.iter().map(|node| node.gateway.until_ready()));
+        if let Err(error) = ready.await {
+            eprintln!("quorate: {}", error.message);
         }
     }
 

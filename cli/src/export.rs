@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use futures::FutureExt as _;
 use quorate_gateway::Gateway;
 use quorate_gateway::duties::Duties;
 use quorate_gateway::session::local::LocalSession;
@@ -27,9 +28,8 @@ use crate::args::ExportArgs;
 use crate::output::say;
 use crate::{clock, output, process, recover};
 
-/// How long the copy of an old folder may take to jump to the newest format.
-const JUMP_TIMEOUT: Duration = Duration::from_secs(60);
-const JUMP_POLL: Duration = Duration::from_millis(50);
+/// How often the other members are given up, until the copy of an old folder has jumped.
+const GIVE_UP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Why nothing was exported.
 #[derive(Debug, thiserror::Error)]
@@ -112,8 +112,8 @@ async fn reopen(node: Arc<Node>, config: &NodeConfig) -> Result<Arc<Node>, OpenE
     Node::open(config.clone()).await
 }
 
-/// Returns once the copy has a format that it serves in. The other members would hold it back.
-async fn jump_without(node: &Node, others: &[u64]) {
+/// Gives up the other members, which would hold the jump of an old copy back.
+async fn give_up(node: &Node, others: &[u64]) {
     while must_rise(node.format()) {
         for &node_id in others {
             let standing = pb::NodeStanding::Leaving.into();
@@ -128,7 +128,7 @@ async fn jump_without(node: &Node, others: &[u64]) {
             // It is refused until the meta range has its leader, and after a recovery.
             let _ = node.call(call).await;
         }
-        tokio::time::sleep(JUMP_POLL).await;
+        tokio::time::sleep(GIVE_UP_INTERVAL).await;
     }
 }
 
@@ -196,9 +196,7 @@ async fn export(args: ExportArgs) -> Result<(), ExportError> {
     };
     let recovered = async { Ok::<_, ExportError>(recovery.carry_out(&lost).await?) };
     let ((node, _duties, gateway), plan) = futures::try_join!(serving, recovered)?;
-    // If that takes too long, the gateway says what is in the way.
-    let _ = tokio::time::timeout(JUMP_TIMEOUT, jump_without(&node, &lost)).await;
-    gateway.ready().await?;
+    futures::try_join!(gateway.until_ready(), give_up(&node, &lost).map(Ok::<(), SqlError>))?;
     let statement = format!("BACKUP INTO '{}'", args.url.replace('\'', "''"));
     let done = async {
         leave_out_damaged(&gateway, args.partial).await?;

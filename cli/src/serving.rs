@@ -112,7 +112,8 @@ pub struct Serving {
     /// Where clients connect.
     pub sql_addr: SocketAddr,
     sessions: JoinHandle<()>,
-    gateway: Arc<Gateway>,
+    /// The node's SQL side.
+    pub gateway: Arc<Gateway>,
     rpc: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
     duties: Duties,
     others: Vec<JoinHandle<()>>,
@@ -235,8 +236,11 @@ impl Serving {
     /// # Errors
     /// [`ServeError::NotSet`]
     pub async fn begin_with_password(&self, password: &str) -> Result<bool, ServeError> {
-        let set = self.gateway.schema.begin_with_password(password).await;
-        set.map_err(|e| ServeError::NotSet(e.to_string()))
+        let set = async {
+            self.gateway.until_ready().await?;
+            self.gateway.schema.begin_with_password(password).await
+        };
+        set.await.map_err(|e| ServeError::NotSet(e.to_string()))
     }
 
     /// What clients connect to.

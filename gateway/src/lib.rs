@@ -60,13 +60,14 @@ pub use quorate_maintenance::backup::{answer_probe, guard_backups};
 use quorate_maintenance::consistency::Checker;
 /// The first database.
 pub use quorate_planner::catalog::databases::MAIN as DATABASE;
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::plan::{Planner, PlannerConfig};
 use quorate_planner::stages;
 use quorate_proto::{Connector, Timestamp, tls};
 pub use quorate_replication as replication;
 use quorate_replication::slots::Slots;
 use quorate_services::cluster::Cluster;
+use quorate_services::config::{FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT};
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::builds::Builds;
 pub use quorate_services::schema::catalog;
@@ -254,6 +255,27 @@ impl Gateway {
         self.catalog.loaded().await?;
         self.analyzer.start().await;
         Ok(())
+    }
+
+    /// Like [`Self::ready`], but also waits for a cluster that is starting or being upgraded.
+    ///
+    /// # Errors
+    /// What is still in the way after [`FORMAT_TIMEOUT`].
+    pub async fn until_ready(&self) -> Result<(), SqlError> {
+        let clock = self.kv.clock();
+        let deadline = clock.monotonic() + FORMAT_TIMEOUT;
+        let is_passing = |error: &SqlError| error.sqlstate == SqlState::CANNOT_CONNECT_NOW;
+        loop {
+            let ready = Box::pin(async {
+                self.cluster.await_jump().await?;
+                self.ready().await
+            });
+            let ready = ready.await;
+            if !ready.as_ref().is_err_and(is_passing) || clock.monotonic() >= deadline {
+                return ready;
+            }
+            quorate_kvclient::runtime::pause(FORMAT_POLL_INTERVAL).await;
+        }
     }
 
     /// Checks that the node's clock allows it to run statements (rule T3).

@@ -168,13 +168,15 @@ async fn guarded_metrics(
     Err((StatusCode::UNAUTHORIZED, why))
 }
 
-/// 200 while this node can run statements, 503 while it cannot reach the catalog, its clock is
-/// off, or it stops.
+/// 200 while this node can run statements, 503 while it cannot reach the catalog, that is being
+/// upgraded, its clock is off, or it stops.
 async fn health(State(shared): State<Shared>) -> (StatusCode, &'static str) {
     if shared.gateway.stop.has_begun() {
         (StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down\n")
     } else if shared.gateway.check_clock().is_err() {
         (StatusCode::SERVICE_UNAVAILABLE, "the clock is off from most other nodes'\n")
+    } else if shared.gateway.catalog().check_open().is_err() {
+        (StatusCode::SERVICE_UNAVAILABLE, "the catalog is being upgraded\n")
     } else if shared.gateway.catalog().is_fresh() {
         (StatusCode::OK, "ok\n")
     } else {

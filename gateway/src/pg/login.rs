@@ -110,6 +110,7 @@ fn refused(message: String) -> SqlError {
 
 /// Waits for the node's first catalog, without which it knows no role, rule or setting.
 async fn await_catalog(gateway: &Gateway) -> Result<(), SqlError> {
+    Box::pin(gateway.cluster.await_jump()).await?;
     let detail = match runtime::within(LOGIN_CATALOG_TIMEOUT, gateway.catalog().first_read()).await
     {
         Some(Ok(())) if gateway.is_open() => return Ok(()),
@@ -117,12 +118,6 @@ async fn await_catalog(gateway: &Gateway) -> Result<(), SqlError> {
         Some(Err(error)) => error.message.clone(),
         None => String::from("The range of the catalog does not answer."),
     };
-    // A cluster that has yet to jump knows which nodes are in the way.
-    if !gateway.cluster.connector().are_ranges_open() {
-        runtime::within(LOGIN_CATALOG_TIMEOUT, gateway.cluster.origin_format())
-            .await
-            .transpose()?;
-    }
     Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node has not read the catalog yet")
         .with_detail(detail)
         .with_hint("Start a majority of the nodes. `quorate admin status` shows them."))

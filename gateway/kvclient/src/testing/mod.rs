@@ -74,6 +74,8 @@ pub struct FakeNode {
     pub format: std::sync::atomic::AtomicU32,
     /// The format that the cluster has jumped from, or 0.
     pub origin_format: std::sync::atomic::AtomicU32,
+    /// The newest format that the node's release knows, if that is above the cluster's.
+    pub release_format: std::sync::atomic::AtomicU32,
     next_id: Mutex<u64>,
 }
 
@@ -104,6 +106,7 @@ impl FakeNode {
             old_route: Mutex::new(None),
             format: quorate_proto::NEWEST_FORMAT.into(),
             origin_format: 0.into(),
+            release_format: 0.into(),
             next_id: Mutex::new(100),
         })
     }
@@ -308,7 +311,9 @@ fn decided(lookup: &pb::LookupResponse) -> bool {
 
 impl FakeNode {
     fn status(&self) -> pb::StatusResponse {
-        let newest_format = self.format.load(std::sync::atomic::Ordering::Relaxed);
+        let format = self.format.load(std::sync::atomic::Ordering::Relaxed);
+        let newest_format =
+            format.max(self.release_format.load(std::sync::atomic::Ordering::Relaxed));
         pb::StatusResponse { newest_format, ..Default::default() }
     }
 
@@ -402,6 +407,10 @@ impl Connector for OneNode {
 
     fn nodes(&self) -> Vec<NodeId> {
         vec![NodeId(1)]
+    }
+
+    fn are_ranges_open(&self) -> bool {
+        !quorate_proto::must_rise(self.0.format.load(std::sync::atomic::Ordering::Relaxed))
     }
 
     fn learn(&self, _: &[pb::NodeInfo]) {}

@@ -45,6 +45,20 @@ impl Obstacle {
     }
 }
 
+/// Refuses a format from which the cluster has yet to jump.
+fn check_risen(format: u32, obstacles: Vec<Obstacle>) -> Result<(), SqlError> {
+    if !must_rise(format) {
+        return Ok(());
+    }
+    let hints = Vec::from_iter(obstacles.into_iter().map(Obstacle::hint)).join(" ");
+    let message = format!(
+        "the cluster is being upgraded from format {format}, and serves once all nodes run this \
+         release. {}",
+        if hints.is_empty() { "Try again." } else { hints.as_str() }
+    );
+    Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message))
+}
+
 impl Cluster {
     /// Whether the cluster is known to have the newest format, so that nothing needs a check.
     pub fn has_every_feature(&self) -> bool {
@@ -91,6 +105,27 @@ impl Cluster {
         Ok(())
     }
 
+    /// Waits for a jump that no node is in the way of, until requests may go to ranges. It does not
+    /// wait for a cluster that does not answer, which the caller's next request reports.
+    ///
+    /// # Errors
+    /// `57P03` while the cluster has not jumped yet, with the nodes that are in the way.
+    pub async fn await_jump(&self) -> Result<(), SqlError> {
+        let clock = self.kv.clock();
+        let began = clock.monotonic();
+        while !self.connector().are_ranges_open() {
+            let report = runtime::within(FORMAT_TIMEOUT_WHILE_SILENT, self.report()).await;
+            let Some(Ok(report)) = report else { break };
+            let obstacles = self.obstacles_to_jump(&report).await;
+            let first = obstacles.iter().copied().min();
+            if clock.monotonic() >= began + first.map_or(FORMAT_TIMEOUT, Obstacle::patience) {
+                return check_risen(report.format, obstacles);
+            }
+            runtime::pause(FORMAT_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// The format that the cluster has jumped from; `None` if it never has. The answer is final,
     /// and only the first one takes a request.
     ///
@@ -99,27 +134,20 @@ impl Cluster {
     pub async fn origin_format(&self) -> Result<Option<u32>, SqlError> {
         if must_rise(self.format.load(Ordering::SeqCst)) {
             let report = self.report().await?;
-            if must_rise(report.format) {
-                return Err(self.not_risen(&report).await);
-            }
+            check_risen(report.format, self.obstacles_to_jump(&report).await)?;
         }
         Ok(Some(self.origin_format.load(Ordering::SeqCst)).filter(|format| *format != 0))
     }
 
-    async fn not_risen(&self, report: &pb::ReportResponse) -> SqlError {
+    async fn obstacles_to_jump(&self, report: &pb::ReportResponse) -> Vec<Obstacle> {
+        if !must_rise(report.format) {
+            return Vec::new();
+        }
         let mut nodes = self.adopt_members(report);
         for node in report.nodes.iter().filter(|n| n.standing() == pb::NodeStanding::Leaving) {
             nodes.remove(&NodeId(node.node_id));
         }
-        let obstacles = self.obstacles_to(Feature::CatalogLevel, nodes).await;
-        let hints = Vec::from_iter(obstacles.into_iter().map(Obstacle::hint)).join(" ");
-        let message = format!(
-            "the cluster is being upgraded from format {}, and serves once all nodes run this \
-             release. {}",
-            report.format,
-            if hints.is_empty() { "Try again." } else { hints.as_str() }
-        );
-        SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
+        self.obstacles_to(Feature::CatalogLevel, nodes).await
     }
 
     async fn obstacles_to(&self, feature: Feature, nodes: BTreeSet<NodeId>) -> Vec<Obstacle> {

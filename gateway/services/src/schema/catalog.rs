@@ -258,7 +258,10 @@ impl CatalogStore {
     }
 
     /// Refuses a statement while the catalog lacks a level that it needs.
-    pub(super) fn check_open(&self) -> Result<(), SqlError> {
+    ///
+    /// # Errors
+    /// `57P03`
+    pub fn check_open(&self) -> Result<(), SqlError> {
         if self.current.read().is_closed {
             let error =
                 SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the catalog is being upgraded");

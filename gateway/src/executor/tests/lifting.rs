@@ -113,6 +113,25 @@ async fn before_the_jump_the_origin_is_an_error_that_names_the_nodes() {
 }
 
 #[tokio::test]
+async fn a_jump_is_awaited_unless_a_node_is_in_its_way() {
+    let (clock, node, _client) = cluster();
+    node.format.store(41, Ordering::Relaxed);
+    let started = gateway(&node, &clock);
+    let error = started.cluster.await_jump().await.unwrap_err();
+    assert!(error.message.contains("Node 1 runs an older release"), "{error:?}");
+    let mut ready = Box::pin(started.until_ready());
+    assert!(futures::poll!(ready.as_mut()).is_pending());
+
+    node.release_format.store(LEVEL, Ordering::Relaxed);
+    let mut jumped = Box::pin(started.cluster.await_jump());
+    assert!(futures::poll!(jumped.as_mut()).is_pending());
+    node.origin_format.store(41, Ordering::Relaxed);
+    node.format.store(LEVEL, Ordering::Relaxed);
+    jumped.await.unwrap();
+    ready.await.unwrap();
+}
+
+#[tokio::test]
 async fn a_row_that_a_stale_index_refuses_can_be_updated_and_deleted() {
     let (_, _, mut client) = cluster();
     let sql = "CREATE TABLE t (n int, note text); INSERT INTO t VALUES (0), (1); \
