@@ -100,7 +100,7 @@ pub struct CheckReport {
 }
 
 /// The whole report.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
     /// Name of the benchmark.
     pub benchmark: &'static str,
@@ -144,17 +144,8 @@ impl Files {
 impl Report {
     /// An empty report.
     pub fn new(benchmark: &'static str, args: &CommonArgs) -> Result<Self, BenchError> {
-        Ok(Self {
-            benchmark,
-            servers: args.servers()?.iter().map(server_name).collect(),
-            server_version: String::new(),
-            setup: BTreeMap::new(),
-            non_standard: Vec::new(),
-            load_seconds: None,
-            tpmc: None,
-            run: None,
-            checks: Vec::new(),
-        })
+        let servers = args.servers()?.iter().map(server_name).collect();
+        Ok(Self { benchmark, servers, ..Self::default() })
     }
 
     /// Whether all conditions checked hold.

@@ -60,7 +60,7 @@ pub struct Past {
 }
 
 /// The timestamps of a snapshot, and its reads.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Times {
     /// Events up to and including this timestamp are visible.
     pub read_ts: Timestamp,
@@ -116,16 +116,9 @@ impl Snapshot {
     pub fn historical(timestamp: Timestamp, clock: &NodeClock) -> Self {
         Self {
             times: Mutex::new(Times {
-                statements: 0,
                 read_ts: timestamp,
                 uncertain_upto: timestamp,
-                is_fixed: false,
-                is_shared: false,
-                has_failed_read: false,
-                earlier: ReadSet::default(),
-                reads: ReadSet::default(),
-                changed: BTreeSet::new(),
-                pushed: BTreeMap::new(),
+                ..Times::default()
             }),
             observed: Observed::default(),
             past: Some(Past { timestamp, begun: clock.last() }),
@@ -196,18 +189,7 @@ impl Snapshot {
         let read_ts = clock.now();
         let uncertain_upto = read_ts.bound_after(clock.max_offset());
         Self {
-            times: Mutex::new(Times {
-                statements: 0,
-                read_ts,
-                uncertain_upto,
-                is_fixed: false,
-                is_shared: false,
-                has_failed_read: false,
-                earlier: ReadSet::default(),
-                reads: ReadSet::default(),
-                changed: BTreeSet::new(),
-                pushed: BTreeMap::new(),
-            }),
+            times: Mutex::new(Times { read_ts, uncertain_upto, ..Times::default() }),
             observed: Observed::since(this_node, read_ts),
             past: None,
             is_copy: false,

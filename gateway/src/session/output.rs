@@ -167,7 +167,7 @@ pub enum Given {
 }
 
 /// Answers in memory, for callers within the process.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Buffer {
     given: Vec<Given>,
     /// The names of the last columns that were described.
@@ -186,16 +186,7 @@ pub struct Buffer {
 impl Buffer {
     /// Creates a buffer that treats its content as sent once it exceeds this number of answers.
     pub fn new(full_at: usize) -> Self {
-        Self {
-            given: Vec::new(),
-            columns: Vec::new(),
-            input: None,
-            error: None,
-            discards: false,
-            flushes: 0,
-            sent: 0,
-            full_at,
-        }
+        Self { full_at, ..Self::default() }
     }
 
     /// Returns the answers.

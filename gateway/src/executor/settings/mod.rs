@@ -97,7 +97,7 @@ type Restored = BTreeMap<Name, Option<String>>;
 /// # Invariants
 /// * `values` holds built-in names in the spelling of their definition, and custom names.
 /// * `style` and `path` reflect the values; so does `cached`, unless it is empty.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct SessionSettings {
     values: Arc<Values>,
     at_start: Arc<Values>,
@@ -213,20 +213,12 @@ impl SessionSettings {
         let max_clock_offset = format!("{}ms", max_clock_offset.as_millis());
         let has_tls = quorate_proto::tls::node_certs().is_some();
         Self {
-            values: Arc::default(),
             at_start: Arc::new(BTreeMap::from([
                 (defs::SESSION_USER.into(), user.to_string()),
                 ("max_clock_offset".into(), max_clock_offset),
                 ("ssl".into(), on_or_off(has_tls).to_owned()),
             ])),
-            undo: Arc::default(),
-            local: Arc::default(),
-            changed: BTreeSet::new(),
-            custom: Arc::default(),
-            style: FormatSettings::default(),
-            path: SearchPath::default(),
-            cached: OnceLock::new(),
-            begun: None,
+            ..Self::default()
         }
     }
 

@@ -8,7 +8,7 @@ use quorate_catalog::views::Reads;
 use quorate_catalog::{ColumnId, ObjectId};
 
 /// The author of the text that is being bound: the client, or the owner of a definition.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Reader {
     /// The view whose owner's privileges apply; `None` for those of the statement's role.
     pub role_of: Option<ObjectId>,
@@ -29,17 +29,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub fn of_statement(path: &Path) -> Self {
-        Self {
-            role_of: None,
-            path: Arc::clone(path),
-            is_stored: false,
-            is_fixed: false,
-            is_resolved: false,
-            known: Vec::new(),
-            first_level: 0,
-            first_named: 0,
-            depth: 0,
-        }
+        Self { path: Arc::clone(path), ..Self::default() }
     }
 }
 

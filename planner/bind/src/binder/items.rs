@@ -10,7 +10,7 @@ use super::parts::Alias;
 use crate::tree::{AggregateCall, Col, CteId, Expr, SetCall, Window, WindowCall};
 
 /// The clause that an expression stands in, and what it may contain there.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Place {
     /// The clause's name in messages.
     pub name: &'static str,
@@ -55,7 +55,7 @@ impl Place {
 }
 
 /// One query while it is being bound.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Level {
     pub items: Vec<Item>,
     /// Set while a subquery in `FROM` is bound that is not `LATERAL`.

@@ -15,19 +15,7 @@ impl Binder<'_> {
         place: Place,
         bind: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        self.levels.push(Level {
-            is_in_inner_condition: false,
-            items: Vec::new(),
-            is_sealed: false,
-            place,
-            aggregates: Vec::new(),
-            direct: Vec::new(),
-            groupings: Vec::new(),
-            windows: Vec::new(),
-            window_keys: Vec::new(),
-            sets: Vec::new(),
-            named_windows: Vec::new(),
-        });
+        self.levels.push(Level { place, ..Level::default() });
         let bound = bind(self);
         self.levels.pop();
         bound

@@ -178,15 +178,7 @@ fn create(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     check_name(access, name)?;
-    let can = Attributes {
-        superuser: false,
-        inherit: true,
-        create_role: false,
-        create_db: false,
-        login: false,
-        replication: false,
-        bypass_rls: false,
-    };
+    let can = Attributes { inherit: true, ..Attributes::default() };
     let mut role = RoleDef::new(id, name, can);
     options.apply(&mut role)?;
     for of in member_of {
