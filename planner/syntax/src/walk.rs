@@ -83,17 +83,29 @@ pub fn visit_mut<V: VisitorMut>(
 }
 
 macro_rules! each {
-    ($doc:literal, $name:ident($tree:ty, $node:ty), $visit:ident, $visitor:ident::$hook:ident) => {
+    (
+        $doc:literal, $name:ident($tree:ty, $node:ty), $visit:ident, $visitor:ident::$hook:ident
+        $(, outside $query:ty)?
+    ) => {
         #[doc = $doc]
         pub fn $name<B>(tree: $tree, each: impl FnMut($node) -> ControlFlow<B>) -> ControlFlow<B> {
-            struct Each<F>(F);
+            /// The function, and the depth of the queries that are skipped.
+            struct Each<F>(F, usize);
             impl<B, F: FnMut($node) -> ControlFlow<B>> $visitor for Each<F> {
                 type Break = B;
                 fn $hook(&mut self, node: $node) -> ControlFlow<B> {
-                    self.0(node)
+                    if self.1 == 0 { self.0(node) } else { ControlFlow::Continue(()) }
                 }
+                $(fn pre_visit_query(&mut self, _: $query) -> ControlFlow<B> {
+                    self.1 += 1;
+                    ControlFlow::Continue(())
+                }
+                fn post_visit_query(&mut self, _: $query) -> ControlFlow<B> {
+                    self.1 -= 1;
+                    ControlFlow::Continue(())
+                })?
             }
-            $visit(tree, &mut Each(each))
+            $visit(tree, &mut Each(each, 0))
         }
     };
 }
@@ -103,6 +115,17 @@ each! { "Looks at each expression, before its parts.",
 }
 each! { "Changes each expression, after its parts.",
     expressions_mut(&mut impl VisitMut, &mut Expr), visit_mut, VisitorMut::post_visit_expr
+}
+each! { "Looks at each expression outside subqueries, before its parts.",
+    outer_expressions(&impl Visit, &Expr), visit, Visitor::pre_visit_expr, outside &Query
+}
+each! { "Changes each expression outside subqueries, after its parts.",
+    outer_expressions_mut(&mut impl VisitMut, &mut Expr), visit_mut, VisitorMut::post_visit_expr,
+    outside &mut Query
+}
+each! { "Changes each expression outside subqueries, before its parts.",
+    outer_expressions_top_down(&mut impl VisitMut, &mut Expr), visit_mut,
+    VisitorMut::pre_visit_expr, outside &mut Query
 }
 each! { "Looks at each name of a relation.",
     relations(&impl Visit, &ObjectName), visit, Visitor::pre_visit_relation

@@ -5,41 +5,11 @@ use std::ops::ControlFlow;
 use quorate_syntax::names::folded;
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult};
-use sqlparser::ast::{self, SelectItem, VisitorMut};
+use sqlparser::ast::{self, SelectItem};
 
 use super::Binder;
 use super::items::Place;
 use crate::tree::Expr;
-
-/// Replaces the aliases of a select list by their expressions, outside subqueries.
-struct Aliases<'q> {
-    aliases: Vec<(String, &'q ast::Expr)>,
-    depth: usize,
-}
-
-impl VisitorMut for Aliases<'_> {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<()> {
-        self.depth += 1;
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<()> {
-        self.depth -= 1;
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, part: &mut ast::Expr) -> ControlFlow<()> {
-        let (ast::Expr::Identifier(name), 0) = (&*part, self.depth) else {
-            return ControlFlow::Continue(());
-        };
-        if let Some(&(_, expr)) = self.aliases.iter().find(|(alias, _)| *alias == folded(name)) {
-            *part = expr.clone();
-        }
-        ControlFlow::Continue(())
-    }
-}
 
 impl Binder<'_> {
     /// Binds the condition. A column comes before an alias of the same name, as in `GROUP BY`.
@@ -54,8 +24,16 @@ impl Binder<'_> {
         });
         let level = self.level();
         let aliases = aliases.filter(|(name, _)| matches!(Self::column_in(level, name), Ok(None)));
-        let (aliases, mut expanded) = (aliases.collect(), condition.clone());
-        let _ = walk::visit_mut(&mut expanded, &mut Aliases { aliases, depth: 0 });
+        let aliases = Vec::from_iter(aliases);
+        let mut expanded = condition.clone();
+        let _ = walk::outer_expressions_mut(&mut expanded, |part| {
+            if let ast::Expr::Identifier(name) = &*part
+                && let Some(&(_, expr)) = aliases.iter().find(|(alias, _)| *alias == folded(name))
+            {
+                *part = expr.clone();
+            }
+            ControlFlow::<()>::Continue(())
+        });
         let place = Place { name: "QUALIFY", has_sets: false, ..Place::SELECT };
         let bound = self.in_place(place, |binder| binder.condition(&expanded, "QUALIFY"))?;
         // The condition would test another value than the one that the row shows.

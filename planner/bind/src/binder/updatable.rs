@@ -9,7 +9,7 @@ use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_functions::aggregates;
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
-use sqlparser::ast::{self, SelectItem, SetExpr, Visitor};
+use sqlparser::ast::{self, SelectItem, SetExpr};
 
 use super::calls::returns_set;
 use super::expr::{name_parts, unnested};
@@ -26,42 +26,21 @@ pub struct ViewBase {
     pub(super) is_only: bool,
 }
 
-/// Finds a call outside subqueries that does not compute one value from one row.
-struct Calls<'c> {
-    catalog: &'c CatalogSnapshot,
-    depth: usize,
-}
-
-impl Visitor for Calls<'_> {
-    type Break = &'static str;
-
-    fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<Self::Break> {
-        self.depth += 1;
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_query(&mut self, _: &ast::Query) -> ControlFlow<Self::Break> {
-        self.depth -= 1;
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<Self::Break> {
-        let (ast::Expr::Function(call), 0) = (expr, self.depth) else {
-            return ControlFlow::Continue(());
-        };
-        let parts = name_parts(&call.name);
-        let name = &parts[parts.len() - 1];
-        let routine = self.catalog.stored_routine(&parts);
-        let (folds, expands) = match routine {
-            Some(def) => (def.kind == RoutineKind::Aggregate, def.returns_set),
-            None => (aggregates::is_one(name) || !call.within_group.is_empty(), returns_set(name)),
-        };
-        match (call.over.is_some(), folds, expands) {
-            (true, ..) => ControlFlow::Break("return window functions"),
-            (_, true, _) => ControlFlow::Break("return aggregate functions"),
-            (.., true) => ControlFlow::Break("return set-returning functions"),
-            _ => ControlFlow::Continue(()),
-        }
+/// Breaks at a call that does not compute one value from one row.
+fn check_call(catalog: &CatalogSnapshot, expr: &ast::Expr) -> ControlFlow<&'static str> {
+    let ast::Expr::Function(call) = expr else { return ControlFlow::Continue(()) };
+    let parts = name_parts(&call.name);
+    let name = &parts[parts.len() - 1];
+    let routine = catalog.stored_routine(&parts);
+    let (folds, expands) = match routine {
+        Some(def) => (def.kind == RoutineKind::Aggregate, def.returns_set),
+        None => (aggregates::is_one(name) || !call.within_group.is_empty(), returns_set(name)),
+    };
+    match (call.over.is_some(), folds, expands) {
+        (true, ..) => ControlFlow::Break("return window functions"),
+        (_, true, _) => ControlFlow::Break("return aggregate functions"),
+        (.., true) => ControlFlow::Break("return set-returning functions"),
+        _ => ControlFlow::Continue(()),
     }
 }
 
@@ -122,10 +101,10 @@ impl ViewBase {
     fn found(catalog: &CatalogSnapshot, sql: &str, reads: &Reads) -> Result<Self, String> {
         let query = tree::query(sql).map_err(|_| NOT_SINGLE)?;
         let select = plain_select(&query)?;
-        let mut calls = Calls { catalog, depth: 0 };
-        let found = walk::visit(&select.projection, &mut calls).break_value();
-        if let Some(what) = found.or_else(|| walk::visit(&query.order_by, &mut calls).break_value())
-        {
+        let check = |expr: &ast::Expr| check_call(catalog, expr);
+        let found = walk::outer_expressions(&select.projection, check).break_value();
+        let in_order = || walk::outer_expressions(&query.order_by, check).break_value();
+        if let Some(what) = found.or_else(in_order) {
             return Err(format!("that {what}"));
         }
         let [ast::TableWithJoins { relation, joins }] = &select.from[..] else {

@@ -8,7 +8,7 @@ use quorate_catalog::views::{Reads, Uses};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::{tree, walk};
 use quorate_types::error::SqlResult;
-use sqlparser::ast::{self, AccessExpr, Expr, SetExpr, VisitorMut};
+use sqlparser::ast::{AccessExpr, Expr, SetExpr};
 
 use super::{Resolver, cannot_be_stored};
 
@@ -17,41 +17,23 @@ pub fn policy_query(sql: &str, table: &TableDef) -> String {
     format!("SELECT 1 FROM {} WHERE ({sql}\n)", table.name.sql_with_schema())
 }
 
-/// Takes the table's name off the columns outside subqueries, which PostgreSQL shows without it.
-struct Unqualified {
-    depth: usize,
-}
-
-impl VisitorMut for Unqualified {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<()> {
-        self.depth += 1;
-        ControlFlow::Continue(())
+/// Takes the table's name off a column. PostgreSQL shows those outside subqueries without it.
+fn unqualify(expr: &mut Expr) -> ControlFlow<()> {
+    if let Expr::CompoundIdentifier(parts) = &*expr
+        && let [_, column] = &parts[..]
+    {
+        *expr = Expr::Identifier(column.clone());
     }
-
-    fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<()> {
-        self.depth -= 1;
-        ControlFlow::Continue(())
+    // `t.a[1]` is parsed as two steps from `t`.
+    if let Expr::CompoundFieldAccess { root, access_chain } = expr
+        && matches!(**root, Expr::Identifier(_))
+        && let [AccessExpr::Dot(column @ Expr::Identifier(_)), AccessExpr::Subscript(_), ..] =
+            &access_chain[..]
+    {
+        **root = column.clone();
+        access_chain.remove(0);
     }
-
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let (0, Expr::CompoundIdentifier(parts)) = (self.depth, &*expr)
-            && let [_, column] = &parts[..]
-        {
-            *expr = Expr::Identifier(column.clone());
-        }
-        // `t.a[1]` is parsed as two steps from `t`.
-        if let (0, Expr::CompoundFieldAccess { root, access_chain }) = (self.depth, expr)
-            && matches!(**root, Expr::Identifier(_))
-            && let [AccessExpr::Dot(column @ Expr::Identifier(_)), AccessExpr::Subscript(_), ..] =
-                &access_chain[..]
-        {
-            **root = column.clone();
-            access_chain.remove(0);
-        }
-        ControlFlow::Continue(())
-    }
+    ControlFlow::Continue(())
 }
 
 impl Resolver<'_> {
@@ -65,7 +47,7 @@ impl Resolver<'_> {
             return Err(cannot_be_stored());
         };
         let mut condition = select.selection.ok_or_else(cannot_be_stored)?;
-        let _ = walk::visit_mut(&mut condition, &mut Unqualified { depth: 0 });
+        let _ = walk::outer_expressions_top_down(&mut condition, unqualify);
         Ok((deparse::expression(&condition, Brackets::All), resolved.uses))
     }
 }
