@@ -4,13 +4,13 @@
 
 use std::fmt::Write as _;
 
-use sqlparser::ast::{CastKind, Expr, Ident, UnaryOperator, Value};
+use sqlparser::ast::{CastKind, Expr, UnaryOperator, Value};
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Span, Token};
+use sqlparser::tokenizer::Token;
 
 use crate::deparse::unnested;
 use crate::names::folded;
-use crate::standard_json::function;
+use crate::standard_json::Clauses;
 use crate::tokens::is_word;
 
 type Parsed<T> = Result<T, ParserError>;
@@ -53,21 +53,7 @@ pub fn unescaped_name(mut name: &str) -> String {
     out + name
 }
 
-/// Reads what is between the brackets of a construct.
-struct Clauses<'p, 'd> {
-    parser: &'p mut Parser<'d>,
-    /// The place of the construct's name.
-    span: Span,
-}
-
 impl Clauses<'_, '_> {
-    fn take(&mut self, words: &str) -> bool {
-        let is_at = |(word, at)| is_word(Some(self.parser.peek_nth_token_ref(at)), word);
-        let is_next = words.split(' ').zip(0..).all(is_at);
-        words.split(' ').filter(|_| is_next).for_each(|_| self.parser.advance_token());
-        is_next
-    }
-
     fn expect(&mut self, words: &str) -> Parsed<()> {
         if self.take(words) {
             Ok(())
@@ -80,18 +66,8 @@ impl Clauses<'_, '_> {
         self.parser.consume_token(&Token::Comma)
     }
 
-    /// A constant in the place of the last token, since the binder tells literals by their places.
-    fn constant(&self, value: Value) -> Expr {
-        Expr::Value(value.with_span(self.parser.get_current_token().span))
-    }
-
     fn text(&self, text: String) -> Expr {
         self.constant(Value::SingleQuotedString(text))
-    }
-
-    fn call(&self, name: &str, args: Vec<Expr>) -> Expr {
-        let name = ["pg_catalog", name].map(|part| Ident::with_span(self.span, part));
-        Expr::Function(function(name.into(), args, Vec::new()))
     }
 
     fn name(&mut self) -> Parsed<String> {
@@ -195,7 +171,7 @@ impl Clauses<'_, '_> {
         Ok(vec![path, value])
     }
 
-    fn whole(&mut self, name: &str) -> Parsed<Expr> {
+    fn whole_xml(&mut self, name: &str) -> Parsed<Expr> {
         (0..2).for_each(|_| self.parser.advance_token());
         let args = match name {
             "xmlelement" => self.element()?,
@@ -228,13 +204,13 @@ pub(crate) fn construct(parser: &mut Parser<'_>) -> Option<Parsed<Expr>> {
     let first = parser.peek_token_ref();
     let name = NAMES.into_iter().find(|name| is_word(Some(first), name))?;
     let span = first.span;
-    Some(Clauses { parser, span }.whole(name))
+    Some(Clauses { parser, span, has_clause: false }.whole_xml(name))
 }
 
 /// Reads `IS [NOT] DOCUMENT` after an operand, if that comes next.
 pub(crate) fn predicate(parser: &mut Parser<'_>, operand: &Expr) -> Option<Expr> {
     let span = parser.peek_token_ref().span;
-    let mut clauses = Clauses { parser, span };
+    let mut clauses = Clauses { parser, span, has_clause: false };
     let is_negated = clauses.take("is not document");
     (is_negated || clauses.take("is document")).then_some(())?;
     let call = clauses.call(IS_DOCUMENT, vec![operand.clone()]);

@@ -50,11 +50,7 @@ fn cast(value: Expr, data_type: &DataType) -> Expr {
     Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None }
 }
 
-pub(crate) fn function(
-    name: Vec<Ident>,
-    args: Vec<Expr>,
-    order: Vec<ast::OrderByExpr>,
-) -> ast::Function {
+fn function(name: Vec<Ident>, args: Vec<Expr>, order: Vec<ast::OrderByExpr>) -> ast::Function {
     let args = args.into_iter().map(|arg| ast::FunctionArg::Unnamed(arg.into())).collect();
     let clauses =
         Vec::from_iter((!order.is_empty()).then_some(FunctionArgumentClause::OrderBy(order)));
@@ -71,17 +67,17 @@ pub(crate) fn function(
     }
 }
 
-/// Reads what is between the brackets of a construct.
-struct Clauses<'p, 'd> {
-    parser: &'p mut Parser<'d>,
+/// Reads what is between the brackets of a construct, also of one of SQL/XML.
+pub(crate) struct Clauses<'p, 'd> {
+    pub parser: &'p mut Parser<'d>,
     /// The place of the construct's name.
-    span: Span,
+    pub span: Span,
     /// Whether a clause has been read. A call without one may mean a user's function.
-    has_clause: bool,
+    pub has_clause: bool,
 }
 
 impl Clauses<'_, '_> {
-    fn take(&mut self, words: &str) -> bool {
+    pub fn take(&mut self, words: &str) -> bool {
         let is_at = |(word, at)| is_word(Some(self.parser.peek_nth_token_ref(at)), word);
         let is_next = words.split(' ').zip(0..).all(is_at);
         if is_next {
@@ -100,7 +96,7 @@ impl Clauses<'_, '_> {
     }
 
     /// A constant in the place of the last token, since the binder tells literals by their places.
-    fn constant(&self, value: Value) -> Expr {
+    pub fn constant(&self, value: Value) -> Expr {
         Expr::Value(value.with_span(self.parser.get_current_token().span))
     }
 
@@ -112,7 +108,7 @@ impl Clauses<'_, '_> {
         ["pg_catalog", name].map(|part| Ident::with_span(self.span, part)).into()
     }
 
-    fn call(&self, name: &str, args: Vec<Expr>) -> Expr {
+    pub fn call(&self, name: &str, args: Vec<Expr>) -> Expr {
         Expr::Function(function(self.built_in(name), args, Vec::new()))
     }
 

@@ -14,7 +14,7 @@ pub(crate) mod table;
 
 use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 
-pub(crate) use self::calls::{construct, function, predicate};
+pub(crate) use self::calls::{Clauses, construct, predicate};
 use crate::names::folded;
 
 /// The name and the arguments of a call of a function in `pg_catalog`, with that schema.
