@@ -45,6 +45,7 @@ pub mod xml;
 
 pub use quorate_vectors as vectors;
 
+pub use range_model::subtype_of;
 pub use registry::REGISTRY;
 
 /// What fills the registry. The first record of a name computes the calls that have no fixed

@@ -131,44 +131,32 @@ impl Element {
 
     /// The OID of the array type.
     pub fn array_oid(self) -> u32 {
-        if let Self::Enum(enum_type) = self {
-            return enum_type.def().array_oid;
+        match self {
+            Self::Enum(enum_type) => enum_type.def().array_oid,
+            Self::Rounded(..) => self.without_modifier().array_oid(),
+            Self::Simple(simple) => simple.record().oids.1,
+            _ => self.row().1,
         }
-        if let Self::Rounded(..) = self {
-            return self.without_modifier().array_oid();
-        }
-        if let Self::Simple(simple) = self {
-            return simple.record().oids.1;
-        }
-        self.row().1
     }
 
     /// The name of the array type in `pg_type`.
     pub fn array_typname(self) -> &'static str {
-        if let Self::Enum(enum_type) = self {
-            return enum_type.array_typname();
+        match self {
+            Self::Enum(enum_type) => enum_type.array_typname(),
+            Self::Rounded(..) => self.without_modifier().array_typname(),
+            Self::Simple(simple) => simple.record().array,
+            _ => self.row().2,
         }
-        if let Self::Rounded(..) = self {
-            return self.without_modifier().array_typname();
-        }
-        if let Self::Simple(simple) = self {
-            return simple.record().array;
-        }
-        self.row().2
     }
 
     /// The name of the array type in messages.
     pub fn array_sql_name(self) -> &'static str {
-        if let Self::Enum(enum_type) = self {
-            return enum_type.array_sql_name();
+        match self {
+            Self::Enum(enum_type) => enum_type.array_sql_name(),
+            Self::Rounded(..) => self.without_modifier().array_sql_name(),
+            Self::Simple(simple) => simple.record().sql_names.1,
+            _ => self.row().3,
         }
-        if let Self::Rounded(..) = self {
-            return self.without_modifier().array_sql_name();
-        }
-        if let Self::Simple(simple) = self {
-            return simple.record().sql_names.1;
-        }
-        self.row().3
     }
 
     /// The element of the array type with this OID.

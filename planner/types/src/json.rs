@@ -331,6 +331,18 @@ pub fn write_string(text: &str, out: &mut String) {
 }
 
 impl Json {
+    /// The kind of value, as `json_typeof` names it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Bool(_) => "boolean",
+            Self::Number(_) => "number",
+            Self::String(_) | Self::Moment(_) => "string",
+            Self::Array(_) => "array",
+            Self::Object(_) => "object",
+        }
+    }
+
     /// Normalizes as `jsonb` does: keeps the last of equal keys, and sorts keys by length, then
     /// bytes.
     #[must_use]

@@ -134,6 +134,15 @@ impl Datum<'_> {
         }
     }
 
+    /// Unlike `==`, this tells `0` from `-0`, and takes NaN for itself.
+    pub fn has_same_bits(&self, other: &Datum<'_>) -> bool {
+        match (self, other) {
+            (Datum::Float4(left), Datum::Float4(right)) => left.to_bits() == right.to_bits(),
+            (Datum::Float8(left), Datum::Float8(right)) => left.to_bits() == right.to_bits(),
+            (left, right) => left == right,
+        }
+    }
+
     /// Whether the value is NULL.
     #[inline]
     pub fn is_null(&self) -> bool {

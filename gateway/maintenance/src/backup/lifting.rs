@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use quorate_planner::catalog::meanings::has_word;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::infoschema::System;
@@ -66,12 +67,6 @@ fn names_of<'t>(tables: impl Iterator<Item = &'t TableDef>) -> Vec<&'t Qualified
 
 /// Keeps the warnings that have one of these names as a word.
 fn keep_about(warnings: &mut Vec<SqlError>, names: &[&QualifiedName]) {
-    let is_letter = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let has_word = |text: &str, word: &str| {
-        text.match_indices(word).any(|(at, _)| {
-            !text[..at].ends_with(is_letter) && !text[at + word.len()..].starts_with(is_letter)
-        })
-    };
     warnings.retain(|warning| names.iter().any(|name| has_word(&warning.message, name.local())));
 }
 

@@ -16,7 +16,6 @@ use quorate_planner::catalog::stream_records::Step;
 use quorate_planner::catalog::tables::recorded::ReplicaIdentity;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::SqlResult;
-use quorate_planner::keyenc::Datum;
 use quorate_spill::{Fifo, Sorted, Sorter};
 
 use super::relation::{Relation, Shape};
@@ -166,15 +165,6 @@ pub(super) struct Transaction {
     buffer: Vec<u8>,
 }
 
-/// Whether two values look the same to a consumer, for which 0 is not -0.
-fn is_same(old: &Datum<'_>, new: &Datum<'_>) -> bool {
-    match (old, new) {
-        (Datum::Float4(old), Datum::Float4(new)) => old.to_bits() == new.to_bits(),
-        (Datum::Float8(old), Datum::Float8(new)) => old.to_bits() == new.to_bits(),
-        _ => old == new,
-    }
-}
-
 impl Described {
     pub fn new(
         plugin: &dyn Plugin,
@@ -275,7 +265,7 @@ impl Transaction {
         if was_sent && is_sent && (split.is_none() || can_split != [true; 2]) {
             let shape = &relation.shape;
             let needs_old = shape.identity_kind == ReplicaIdentity::Full
-                || shape.identity.iter().any(|place| !is_same(&old[*place], &new[*place]));
+                || shape.identity.iter().any(|place| !old[*place].has_same_bits(&new[*place]));
             return self.add((plugin, table), place, Change::Update(needs_old.then_some(old), new));
         }
         // As in PostgreSQL, a row that leaves or enters a filter is deleted or inserted.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::ObjectId;
 use quorate_catalog::roles::Rights;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::aggregates::SupportFunction;
@@ -137,24 +138,27 @@ impl Binder<'_> {
                 return Ok((value, is_strict));
             }
         };
+        // The owner of the aggregate, not its user, must be allowed to execute its functions.
+        self.call_by_id(id, &positional(args, true), Some(aggregate.id))
+    }
+
+    /// The call of a routine that a definition names, and whether it is strict. `role_of` is the
+    /// object whose owner must be allowed to execute it, in place of the statement's role.
+    pub(super) fn call_by_id(
+        &mut self,
+        id: ObjectId,
+        written: &Arguments,
+        role_of: Option<ObjectId>,
+    ) -> SqlResult<(Expr, bool)> {
         let catalog = self.context.catalog;
-        let written = positional(args, true);
         let def = catalog.routine_by_id(id).ok_or_else(|| SqlError::internal("a lost function"))?;
-        let Some(found) = chosen(&[def], (def.name.local(), &written), catalog)? else {
+        let Some(found) = chosen(&[def], (def.name.local(), written), catalog)? else {
             let message = format!("function {} does not exist", written.shown(def.name.local()));
             return error(SqlState::UNDEFINED_FUNCTION, message);
         };
-        // The owner of the aggregate, not its user, must be allowed to execute its functions.
-        let role_of = Some(aggregate.id);
-        let need = Need {
-            relation: id,
-            rights: Rights::EXECUTE,
-            columns: None,
-            role_of,
-            is_stored: false,
-        };
+        let need = Need { role_of, ..Need::of(id, Rights::EXECUTE, None) };
         self.accesses.push(Access { need, is_needed: true, through: None });
-        let (call, args) = self.with_inputs(&found, &written, None)?;
+        let (call, args) = self.with_inputs(&found, written, None)?;
         let value = self.inlined_call(&call, &args).unwrap_or_else(|| self.invocation(call, args));
         Ok((value, def.properties.is_strict))
     }

@@ -9,7 +9,6 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::built_in::{PG_OPERATOR, Row};
 use quorate_catalog::listed::ListedDef;
 use quorate_catalog::listed::operators::{Cast, Operator};
-use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::roles::{On, Rights};
 use quorate_catalog::routines::RoutineType;
 use quorate_catalog::routines::aggregates::SupportFunction;
@@ -24,10 +23,9 @@ use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, RowType, Simple};
 use sqlparser::ast::BinaryOperator;
 
-use super::access::Access;
+use super::Binder;
 use super::overloads::{Arguments, chosen};
 use super::precedence::{beats_built_in_operators, operands_of, takes};
-use super::{Binder, error};
 use crate::tree::Expr;
 
 /// The operators that a written one may stand for.
@@ -229,16 +227,7 @@ impl<'a> Binder<'a> {
                 return self.named_call(name, values);
             }
         };
-        let written = positional(&values);
-        let def = catalog.routine_by_id(id).ok_or_else(|| SqlError::internal("a lost function"))?;
-        let Some(found) = chosen(&[def], (def.name.local(), &written), catalog)? else {
-            let message = format!("function {} does not exist", written.shown(def.name.local()));
-            return error(SqlState::UNDEFINED_FUNCTION, message);
-        };
-        let need = Need::of(id, Rights::EXECUTE, None);
-        self.accesses.push(Access { need, is_needed: true, through: None });
-        let (call, args) = self.with_inputs(&found, &written, None)?;
-        Ok(self.inlined_call(&call, &args).unwrap_or_else(|| self.invocation(call, args)))
+        Ok(self.call_by_id(id, &positional(&values), None)?.0)
     }
 
     /// The casts of users that apply to a type in a context.

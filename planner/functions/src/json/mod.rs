@@ -143,7 +143,7 @@ pub(crate) fn define(all: &mut Registry) {
     let contained_code: Evaluator = |call, v| contained(call, &v[0], &v[1]);
     all.rule("pg_contained", crate::arrays::types::types, contained_code);
     all.rule("pg_contained", types, contained_code);
-    all.rule("json_typeof|jsonb_typeof", types, |_, v| Ok(of_string(kind(&read(&v[0])?.value))));
+    all.rule("json_typeof|jsonb_typeof", types, |_, v| Ok(of_string(read(&v[0])?.value.kind())));
     all.rule("json_array_length|jsonb_array_length", types, length);
     all.rule("json_build_object|jsonb_build_object stable nonstrict", types, build_object);
     all.rule("json_build_array|jsonb_build_array stable nonstrict", types, |call, v| {
@@ -187,17 +187,6 @@ fn done(call: &Call<'_>, text: String) -> SqlResult<Datum<'static>> {
         PgType::Jsonb => parse(&text)?.value.normal().text(),
         _ => text,
     }))
-}
-
-fn kind(value: &Json) -> &'static str {
-    match value {
-        Json::Null => "null",
-        Json::Bool(_) => "boolean",
-        Json::Number(_) => "number",
-        Json::String(_) | Json::Moment(_) => "string",
-        Json::Array(_) => "array",
-        Json::Object(_) => "object",
-    }
 }
 
 /// The part of an object or array that a key or place names; places from the end are negative.
@@ -548,7 +537,7 @@ pub fn scalar(value: &Datum<'_>, to: PgType) -> SqlResult<Datum<'static>> {
             cast::convert(&cast::of_number(number, any)?, any, to, true)
         }
         (other, to) => {
-            let message = format!("cannot cast jsonb {} to type {}", kind(&other), to.sql_name());
+            let message = format!("cannot cast jsonb {} to type {}", other.kind(), to.sql_name());
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
         }
     }

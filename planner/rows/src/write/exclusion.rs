@@ -11,22 +11,16 @@ use quorate_catalog::indexes::{Exclusion, Operator};
 use quorate_catalog::kv::{Addition, KvTxn, ScanRequest, Span};
 use quorate_catalog::routines::lookup::without_marks;
 use quorate_catalog::{ColumnDef, IndexDef, TableDef};
+use quorate_functions::subtype_of;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{next_key, split_table_key};
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::simple::range::{RangeSet, Subtype};
+use quorate_types::keyenc;
+use quorate_types::simple::range::RangeSet;
 use quorate_types::text::to_text;
-use quorate_types::{PgType, Simple, keyenc};
 
 use super::foreign::Values;
 use crate::spans::whole_prefix;
-
-fn subtype(ty: PgType) -> Option<Subtype> {
-    match ty {
-        PgType::Simple(Simple::Range(of) | Simple::Multirange(of)) => Some(of),
-        _ => None,
-    }
-}
 
 /// The keys of the columns in an entry of an index.
 pub(super) fn column_keys<'e>(
@@ -53,7 +47,7 @@ pub(super) fn entries_conflict(
     let columns = index.columns.iter().filter_map(|column| table.part(column.column));
     let parts = exclusion.parts.iter().zip(columns);
     for (((operator, _), column), keys) in parts.zip(these?.into_iter().zip(those?)) {
-        let holds = match (operator, subtype(column.ty)) {
+        let holds = match (operator, subtype_of(column.ty)) {
             _ if keys.0 == [keyenc::NULL] || keys.1 == [keyenc::NULL] => false,
             (Operator::Overlaps | Operator::Adjacent, Some(of)) => ranges_meet(
                 *operator,
@@ -123,7 +117,7 @@ impl<'a> Search<'a> {
     /// Whether a row of the group with these keys conflicts with the values.
     fn conflicts(&self, keys: &[&[u8]]) -> SqlResult<bool> {
         for (place, (operator, _)) in self.exclusion.parts.iter().enumerate() {
-            let holds = match (operator, subtype(self.columns[place].ty)) {
+            let holds = match (operator, subtype_of(self.columns[place].ty)) {
                 _ if keys[place] == [keyenc::NULL] => false,
                 (Operator::Overlaps | Operator::Adjacent, Some(of)) => {
                     let set = RangeSet::from_bytes(of, self.values[place].bytes()?)?;
@@ -144,7 +138,7 @@ impl<'a> Search<'a> {
         let (mut names, mut new, mut old) = (Vec::new(), Vec::new(), Vec::new());
         for place in self.index.written_order() {
             let ColumnDef { name, ty, .. } = self.columns[place];
-            let other = match subtype(*ty) {
+            let other = match subtype_of(*ty) {
                 _ if keys[place] == self.keys[place] => Some(self.values[place].clone()),
                 Some(of) => Some(RangeSet::from_key(of, keys[place])?.to_bytes(of)?.into()),
                 None if keyenc::has_sort_bytes(*ty) => None,

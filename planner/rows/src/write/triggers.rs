@@ -38,15 +38,6 @@ pub(super) fn visible(table: &TableDef, row: &Row) -> Row {
         .collect()
 }
 
-/// Unlike `==`, this tells `0` from `-0`, and takes NaN for itself.
-fn has_same_bits(values: (&Datum<'_>, &Datum<'_>)) -> bool {
-    match values {
-        (Datum::Float4(old), Datum::Float4(new)) => old.to_bits() == new.to_bits(),
-        (Datum::Float8(old), Datum::Float8(new)) => old.to_bits() == new.to_bits(),
-        (old, new) => old == new,
-    }
-}
-
 fn firing(trigger: &Arc<Trigger>, event: TriggerEvent, rows: [Option<&Row>; 2]) -> Firing {
     Firing {
         trigger: Arc::clone(trigger),
@@ -147,7 +138,8 @@ impl RowTriggers {
             } else if trigger.call.is_none() {
                 // The other built-in trigger skips an update that changes nothing.
                 let [old, new] = firing(trigger, event, rows).rows;
-                if old.iter().flatten().zip(new.iter().flatten()).all(has_same_bits) {
+                let mut pairs = old.iter().flatten().zip(new.iter().flatten());
+                if pairs.all(|(old, new)| old.has_same_bits(new)) {
                     return Ok(false);
                 }
             } else {

@@ -323,7 +323,11 @@ impl Scope<'_> {
                 Some(all) => next(&whole(all.len() as i64)),
                 None => no_array("item method .size()"),
             },
-            Step::Method("type") => next(&Json::String(type_of(item).to_owned())),
+            Step::Method("type") => {
+                let name =
+                    if let Json::Moment(moment) = item { moment.type_name() } else { item.kind() };
+                next(&Json::String(name.to_owned()))
+            }
             step => self.unwrapped(item, &mut |item| self.step_of_one(step, item, next)),
         }
     }
@@ -422,18 +426,6 @@ fn descend(item: &Json, level: u32, (from, to): (u32, u32), next: Sink<'_>) -> F
     }
     let mut below = below.into_iter().flatten().filter(|_| level < to);
     below.try_for_each(|child| descend(child, level + 1, (from, to), next))
-}
-
-fn type_of(item: &Json) -> &'static str {
-    match item {
-        Json::Null => "null",
-        Json::Bool(_) => "boolean",
-        Json::Number(_) => "number",
-        Json::String(_) => "string",
-        Json::Moment(moment) => moment.type_name(),
-        Json::Array(_) => "array",
-        Json::Object(_) => "object",
-    }
 }
 
 fn of_number(method: &str, item: &Json) -> SqlResult<Numeric> {

@@ -21,21 +21,6 @@ pub fn durable_states(engine: &dyn Engine) -> Result<Vec<(RangeId, pb::RangeStat
     Ok(states)
 }
 
-/// The state of each range on this node as it is visible now; in the order of their ids.
-///
-/// # Errors
-/// [`EngineError`].
-pub fn visible_states(engine: &dyn Engine) -> Result<Vec<(RangeId, pb::RangeState)>, EngineError> {
-    let snapshot = engine.snapshot();
-    let mut states = Vec::new();
-    for range in ranges(engine)? {
-        if let Some(bytes) = snapshot.get(Cf::Local, &local::range_state_key(range))? {
-            states.push((range, decode(&bytes)?));
-        }
-    }
-    Ok(states)
-}
-
 /// Publishes the safe points of these durable states to garbage collection (rule S1); ranges that
 /// are not among them are forgotten. Pass what [`durable_states`] returned, nothing newer.
 pub fn publish_safe_points(engine: &dyn Engine, durable: &[(RangeId, pb::RangeState)]) {
@@ -98,7 +83,7 @@ mod tests {
         };
         write_state(&engine, 10, 60);
         assert!(durable().is_empty() && !may_drop());
-        assert_eq!(visible_states(&engine).expect("in memory").len(), 1);
+        assert_eq!(ranges(&engine).expect("in memory"), [RangeId(4)]);
         write_state(&engine, 10, 40);
         engine.flush().expect("in memory");
         write_state(&engine, 11, 60);
