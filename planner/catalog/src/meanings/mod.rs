@@ -6,6 +6,7 @@
 //! not listed here or in the migration.
 
 mod comparisons;
+mod encodings;
 
 use quorate_proto::Feature;
 
@@ -90,6 +91,9 @@ impl CatalogSnapshot {
             word_of(CHANGES.iter().filter(|change| format < change.format), text)
                 .filter(|word| *word != "to_timestamp" || has_template(word))
                 .or_else(|| self.search_without_accents(format, text))
+                .or_else(|| {
+                    encodings::changed_in(text).filter(|_| !Feature::CatalogLevel.is_in(format))
+                })
         };
         let is_corrected = Feature::CorrectedValues.is_in(format);
         let compared = || comparisons::changed_in(table, sql).filter(|_| !is_corrected);

@@ -2,6 +2,7 @@
 
 mod bounds;
 mod ddl;
+mod encodings;
 mod hba;
 mod lifting;
 mod options;
