@@ -328,16 +328,7 @@ fn is_operator(token: &Token) -> bool {
 
 /// Whether a bracket opens an expression or a list of them, and not arguments or columns.
 fn opens_expression(tokens: &[TokenWithSpan], i: usize) -> bool {
-    let Some(before) = i.checked_sub(1).and_then(|i| tokens.get(i)) else { return false };
-    match &before.token {
-        Token::LParen | Token::Comma => true,
-        token if is_operator(token) => true,
-        Token::Word(w) if w.quote_style.is_none() => {
-            let word = w.value.to_ascii_lowercase();
-            word == "values" || BEFORE.contains(&word.as_str())
-        }
-        _ => false,
-    }
+    may_follow(tokens, i) || i.checked_sub(1).is_some_and(|i| is(tokens, i, "values"))
 }
 
 fn may_follow(tokens: &[TokenWithSpan], i: usize) -> bool {

@@ -206,48 +206,38 @@ fn special_float(text: &str) -> Option<f64> {
     }
 }
 
-fn float_body(text: &str, ty: PgType) -> SqlResult<&str> {
-    let body = text.trim();
-    let plain = body.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
-    if body.is_empty() || !plain { Err(invalid(ty, text)) } else { Ok(body) }
-}
-
-fn float_range(text: &str, ty: PgType) -> SqlError {
-    SqlError::new(
-        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-        format!("\"{}\" is out of range for type {}", text.trim(), ty.sql_name()),
-    )
-}
-
 /// Whether a spelling has a digit other than zero before its exponent.
 fn is_nonzero(body: &str) -> bool {
     body.split(['e', 'E']).next().is_some_and(|m| m.bytes().any(|b| (b'1'..=b'9').contains(&b)))
 }
 
-/// `double precision`
-pub fn parse_float8(text: &str) -> SqlResult<f64> {
-    if let Some(special) = special_float(text.trim()) {
-        return Ok(special);
+/// Parses a float of either width. `narrow` converts the special values.
+fn parse_float<T>(text: &str, ty: PgType, narrow: impl Fn(f64) -> T) -> SqlResult<T>
+where
+    T: FromStr + Copy + Into<f64>,
+{
+    let body = text.trim();
+    if let Some(special) = special_float(body) {
+        return Ok(narrow(special));
     }
-    let body = float_body(text, PgType::Float8)?;
-    let value: f64 = body.parse().map_err(|_| invalid(PgType::Float8, text))?;
-    if value.is_infinite() || (value == 0.0 && is_nonzero(body)) {
-        return Err(float_range(text, PgType::Float8));
+    let plain = body.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
+    let value = body.parse::<T>().ok().filter(|_| plain).ok_or_else(|| invalid(ty, text))?;
+    let wide: f64 = value.into();
+    if wide.is_infinite() || (wide == 0.0 && is_nonzero(body)) {
+        let message = format!("\"{body}\" is out of range for type {}", ty.sql_name());
+        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
     }
     Ok(value)
 }
 
+/// `double precision`
+pub fn parse_float8(text: &str) -> SqlResult<f64> {
+    parse_float(text, PgType::Float8, |special| special)
+}
+
 /// `real`
 pub fn parse_float4(text: &str) -> SqlResult<f32> {
-    if let Some(special) = special_float(text.trim()) {
-        return Ok(special as f32);
-    }
-    let body = float_body(text, PgType::Float4)?;
-    let value: f32 = body.parse().map_err(|_| invalid(PgType::Float4, text))?;
-    if value.is_infinite() || (value == 0.0 && is_nonzero(body)) {
-        return Err(float_range(text, PgType::Float4));
-    }
-    Ok(value)
+    parse_float(text, PgType::Float4, |special| special as f32)
 }
 
 /// A string as `varchar(limit)` by assignment: blanks beyond the limit are cut, else `22001`.

@@ -109,19 +109,8 @@ impl Recovery {
     /// For a committed record whose coordinator died before its locks were resolved: resolves
     /// `keys`, then drops the record.
     pub fn of_record(txn: TxnMeta, keys: Vec<Bytes>, verdict: Verdict) -> Self {
-        Self {
-            txn,
-            met: None,
-            wait: false,
-            yields: false,
-            patience_ends: Duration::MAX,
-            phase: Phase::Resolving(verdict),
-            calls: Calls::default(),
-            keys,
-            reported: true,
-            rerouted_at: None,
-            full_disk: None,
-        }
+        let phase = Phase::Resolving(verdict);
+        Self { met: None, phase, keys, reported: true, ..Self::new(txn, Bytes::new(), false) }
     }
 
     /// Takes an input at monotonic time `now` and returns the next actions.
