@@ -1,15 +1,23 @@
 //! The release and the commit of each node are shown wherever nodes are listed, and an operator
 //! can hold the format back.
 
+use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_planner::program::ProgramEngine;
+use quorate_proto::tls::incoming::Guests;
 use quorate_proto::{Feature, NEWEST_FORMAT};
+use quorate_shard::disk::Reserve;
+use quorate_shard::node::config::NodeConfig;
+use quorate_shard::node::{Node, Start, Storage, SystemClock, server};
 use quorate_tests::cluster::{self, Cluster, Options};
 use quorate_tests::process::wait_until_async;
 use quorate_tests::{bank, permit};
 
 use crate::groups::text;
+use crate::recovery::admin;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -116,4 +124,36 @@ async fn only_keys_whose_comparisons_have_changed_wait_for_format_47() {
         let found = inserted.err().map(|error| bank::sqlstate(&error)).unwrap_or_default();
         assert_eq!(found, code, "{condition}");
     }
+}
+
+/// A node in this process that knows only format 41 and has no SQL, with its address.
+async fn old_node(folder: &Path, start: Start) -> (Arc<Node>, String) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let addr = listener.local_addr().expect("it is bound").to_string();
+    let storage = Storage::Folder(folder.to_owned());
+    let clock = Arc::new(SystemClock);
+    let mut config = NodeConfig::new(storage, start, &addr, clock, Arc::new(ProgramEngine));
+    config.newest_format = 41;
+    config.reserve = Reserve::Bytes(1 << 20);
+    let node = Node::open(config).await.expect("it opens");
+    let stop = std::future::pending();
+    tokio::spawn(server::serve(listener, node.clone(), Guests::All, Default::default(), stop));
+    (node, addr)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn before_the_jump_a_node_is_decommissioned_without_sql() {
+    let _permit = permit::light().await;
+    let folders = [(); 2].map(|()| tempfile::tempdir().expect("a temporary folder"));
+    let (first, addr) = old_node(folders[0].path(), Start::Bootstrap).await;
+    let (second, _) = old_node(folders[1].path(), Start::Join(vec![addr.clone()])).await;
+    for (node, succeeds, words) in [("9", false, "there is no"), ("2", true, "Node 2 leaves")] {
+        wait_until_async(words, PATIENCE, async || {
+            let (is_done, said) = admin(&["--rpc-addr", &addr, "decommission", "node", node]).await;
+            is_done == succeeds && said.contains(words)
+        })
+        .await;
+    }
+    second.kill().await;
+    first.kill().await;
 }
