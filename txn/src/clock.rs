@@ -14,6 +14,11 @@ pub trait PhysicalClock: Send + Sync + Debug {
     fn now(&self) -> Timestamp;
     /// Monotonic time, which keeps running while the machine sleeps (`CLOCK_BOOTTIME`).
     fn monotonic(&self) -> Duration;
+    /// Whether the monotonic clock may have stood still during a lease that has not ended by it
+    /// (rule T5).
+    fn may_have_slept(&self) -> bool {
+        false
+    }
 }
 
 /// Why a remote reading was rejected.
@@ -235,6 +240,16 @@ impl NodeClock {
             self.times_off.fetch_add(1, Ordering::SeqCst);
         }
         *known = standing;
+    }
+
+    /// The physical clock was set by more than the bound, so it had been off (rule T5).
+    pub fn note_jump(&self) {
+        self.times_off.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// See [`PhysicalClock::may_have_slept`].
+    pub fn may_have_slept(&self) -> bool {
+        self.physical.may_have_slept()
     }
 
     /// How often the clock was found to be off: by comparison with others, or because it was set

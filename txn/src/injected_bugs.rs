@@ -14,6 +14,8 @@ pub enum Bug {
     TimestampInvented,
     /// A node starts without its persisted clock bound (T3).
     ClockBoundForgotten,
+    /// A node uses its wall clock, however that jumps (T5).
+    ClockJumpBelieved,
     /// A commit does not wait until its timestamp has passed here (T4).
     CommitWaitSkipped,
     /// Leases outlast elections (L1).
