@@ -39,6 +39,7 @@ features! {
     QuietSlots = 46, "the time in which a replication slot had nothing to send";
     CorrectedValues = 47, "corrected results of unaccent, and comparisons of jsonb and floats";
     CatalogLevel = 48, "catalogs that record the level to which they have been lifted";
+    SystemReplicas = 48, "as many replicas of the system's ranges as any table has";
 }
 
 /// The oldest format whose data opens.

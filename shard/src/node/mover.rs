@@ -389,6 +389,9 @@ impl Node {
             (NodeId(node.node_id), NodeView { locality, health: self.health(node) })
         });
         let nodes: BTreeMap<_, _> = nodes.collect();
+        let staying = nodes.values().filter(|node| !matches!(node.health, Health::Gone(_))).count();
+        let usual = self.config.replication_factor;
+        let format = self.format();
         let bytes = |range| self.moves.lock().bytes(range);
         // Falling back to the cluster's settings would remove replicas that a table requires.
         let placements = self.placements();
@@ -413,7 +416,7 @@ impl Node {
                 leader: Some(NodeId(route.leader_node_id))
                     .filter(|leader| leader.0 != 0 && self.silent_for(*leader) < LIVE_FOR)?,
                 bytes: bytes(range),
-                copies: placement.copies.unwrap_or(self.config.replication_factor),
+                copies: placements.copies(descriptor, usual, format, staying),
                 placement: placement.clone(),
             })
         };
@@ -629,12 +632,8 @@ impl Node {
 /// Whether a range has keys with binding constraints and others. It has no placement until it is
 /// split, and so it stays where it is.
 pub(super) fn awaits_split(range: &pb::RangeDescriptor, placements: &Placements) -> bool {
-    let spans = &placements.spans;
-    let ended = spans.partition_point(|span| !span.end.is_empty() && span.end <= range.start);
-    let mut overlapping =
-        spans[ended..].iter().take_while(|span| range.end.is_empty() || span.start < range.end);
     !placements.of(&range.start, &range.end).is_binding
-        && overlapping.any(|span| span.placement.is_binding)
+        && placements.overlapping(range).any(|span| span.placement.is_binding)
 }
 
 /// Why a node cannot leave.

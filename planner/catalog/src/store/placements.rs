@@ -1,10 +1,12 @@
 //! Derives the placement of all keys from the tables' parameters and the databases' settings.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_proto::{Locality, PlacedSpan, Placement, Placements};
+use quorate_txn::keys::{TABLE_TAG, next_key};
 
 use super::objects::Link;
 use super::snapshot::CatalogSnapshot;
@@ -134,6 +136,16 @@ impl CatalogSnapshot {
         spans
     }
 
+    /// The keys that a statement may need besides those of its tables (rule N11). The values of
+    /// sequences lie between the tables.
+    fn system_keys(&self) -> Vec<Range<Bytes>> {
+        let values = self.sequences().map(|sequence| sequence.key());
+        let mut keys = Vec::from_iter(values.map(|key| key.clone()..next_key(&key)));
+        keys.push(Bytes::new()..Bytes::from_static(&[TABLE_TAG]));
+        keys.sort_by(|a, b| a.start.cmp(&b.start));
+        keys
+    }
+
     /// The placement of all keys, by the whole catalog.
     pub fn placements(&self) -> Placements {
         let elsewhere = Placement { leaders: self.preferred_leaders(None), ..Placement::default() };
@@ -147,8 +159,10 @@ impl CatalogSnapshot {
             Vec::from_iter(kept.filter(|kept| self.table_of_storage(kept.storage).is_none()));
         let has_one_preference = databases.values().all(|leaders| *leaders == elsewhere.leaders);
         if placed.is_empty() && kept.is_empty() && has_one_preference {
-            return Placements { spans: Vec::new(), elsewhere };
+            return Placements { elsewhere, ..Placements::default() };
         }
+        let most = placed.iter().filter_map(|table| table.replicas).max();
+        let system = most.map(|_| self.system_keys()).unwrap_or_default();
         // The tables of a group share their ranges, and thus one placement.
         let placers = placed.into_iter().filter_map(|table| Some((table.group()?.id, table)));
         let placers: BTreeMap<u32, &Arc<TableDef>> = placers.collect();
@@ -174,6 +188,6 @@ impl CatalogSnapshot {
         }
         let mut spans = joined(spans.into_values());
         spans.retain(|span| span.placement != elsewhere);
-        Placements { spans, elsewhere }
+        Placements { spans, elsewhere, system, copies_max: most.unwrap_or(0) as usize }
     }
 }

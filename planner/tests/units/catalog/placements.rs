@@ -1,7 +1,10 @@
-//! Where the storage parameters of a partitioned table place the rows of its partitions.
+//! Where storage parameters place the rows of partitions, and the ranges of the system.
 
+use quorate_catalog::catalog_span;
 use quorate_catalog::kv::Span;
 use quorate_planner::testing::MemDb;
+use quorate_proto::NEWEST_FORMAT;
+use quorate_proto::pb::RangeDescriptor;
 use quorate_types::names::QualifiedName;
 
 /// The number and the locality of the replicas of a table's rows.
@@ -54,4 +57,32 @@ async fn a_partition_is_placed_by_its_nearest_ancestor_that_has_the_parameter() 
     assert_eq!(placement(&db, "plain"), "0 ");
     run("ALTER TABLE p RESET (replicas)").await;
     assert_eq!(placement(&db, "deep"), "0 region=us");
+}
+
+#[tokio::test]
+async fn the_catalog_and_the_sequences_have_as_many_replicas_as_any_table() {
+    let db = MemDb::new();
+    // The replicas of ranges with only the catalog, a sequence and a plain table.
+    let copies_after = async |sql: &str| {
+        db.run(sql).await.expect(sql);
+        let catalog = db.catalog().expect("a catalog");
+        let sequence = catalog.sequences().next().expect("a sequence");
+        let plain = catalog.table(&QualifiedName::public("plain")).expect("a table");
+        let spans =
+            [catalog_span(), Span::of_prefix(sequence.key()), Span::of_prefix(plain.prefix())];
+        spans.map(|Span { start, end }| {
+            let range = RangeDescriptor { start, end, ..RangeDescriptor::default() };
+            catalog.placements().copies(&range, 3, NEWEST_FORMAT, 9)
+        })
+    };
+    for (sql, copies) in [
+        ("CREATE TABLE plain (k serial PRIMARY KEY)", [3, 3, 3]),
+        ("CREATE TABLE few (k int PRIMARY KEY) WITH (replicas = 1)", [3, 3, 3]),
+        ("CREATE TABLE many (k int PRIMARY KEY) WITH (replicas = 5)", [5, 5, 3]),
+        ("ALTER TABLE few SET (replicas = 7)", [7, 7, 3]),
+        ("ALTER TABLE few RESET (replicas)", [5, 5, 3]),
+        ("DROP TABLE many", [3, 3, 3]),
+    ] {
+        assert_eq!(copies_after(sql).await, copies, "{sql}");
+    }
 }
