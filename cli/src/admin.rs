@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_cli::shell::{ShellError, ShellOptions};
 use quorate_planner::catalog::roles::FIRST_NAME;
+use quorate_proto::health::{Census, RangeHealth, lagging_nodes};
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::tls::{self, CertError, Certs};
 use quorate_proto::{CallError, NodeService, RemoteNode};
@@ -69,7 +70,7 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
                     eprintln!("This cluster is open: it answers without a certificate.");
                 }
             }
-            return Ok(u8::from(strict && !seen.serves_all_keys()));
+            return Ok(u8::from(strict && !seen.is_ok()));
         }
         AdminCommand::Recover { lost } => match crate::recover::run(&args.rpc_addr, &lost).await? {
             true => {
@@ -250,7 +251,29 @@ fn of_node(id: u64, answer: pb::StatusResponse) -> Result<pb::StatusResponse, St
     }
 }
 
+/// The state of a range, from the status that [`Seen::ranges`] has for it.
+fn health(census: &Census, range: &pb::RangeStatus) -> RangeHealth {
+    census.replication(range).health(range.expected_replicas as usize)
+}
+
 impl Seen {
+    /// The status of each node that has answered.
+    fn answers(&self) -> impl Iterator<Item = &pb::StatusResponse> {
+        self.nodes.iter().filter_map(|(_, answer)| answer.as_ref().ok())
+    }
+
+    /// Whether every key is in a range that is `ok`.
+    fn is_ok(&self) -> bool {
+        self.serves_all_keys() && self.under_replicated() == 0
+    }
+
+    /// The number of ranges that have a leader, but not the data of all their replicas.
+    fn under_replicated(&self) -> usize {
+        let census = Census::of(self.answers());
+        let led = self.ranges().into_iter().filter(|range| range.leader);
+        led.filter(|range| health(&census, range) != RangeHealth::Ok).count()
+    }
+
     /// Whether every key is in a range whose leader answers. A range is not listed at all if none
     /// of its replicas answers.
     fn serves_all_keys(&self) -> bool {
@@ -268,8 +291,7 @@ impl Seen {
     /// Every range once, as reported by its leader or else by any replica.
     fn ranges(&self) -> Vec<&pb::RangeStatus> {
         let mut best: BTreeMap<u64, &pb::RangeStatus> = BTreeMap::new();
-        let answers = self.nodes.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-        for range in answers.flat_map(|status| &status.ranges) {
+        for range in self.answers().flat_map(|status| &status.ranges) {
             let id = range.descriptor.as_ref().map_or(0, |d| d.range_id);
             let slot = best.entry(id).or_insert(range);
             if (range.leader, range.term) > (slot.leader, slot.term) {
@@ -307,8 +329,8 @@ fn clock_of(seen: &Seen, node: u64) -> String {
     }
 }
 
-/// The state of a responding node: up, plus any restriction due to its clock.
-fn state_of(status: &pb::StatusResponse) -> String {
+/// The state of a responding node: up, unless its disk, its replicas or its clock restrict it.
+fn state_of(status: &pb::StatusResponse, is_lagging: bool) -> String {
     let clock = status.clock.unwrap_or_default();
     let off = match clock.ahead_us {
         0 => String::from("clock off"),
@@ -318,6 +340,7 @@ fn state_of(status: &pb::StatusResponse) -> String {
         (false, _) if status.metrics.get("disk_below_reserve").is_some_and(|full| *full > 0.0) => {
             String::from("disk full")
         }
+        (false, _) if is_lagging => String::from("catching up"),
         (false, _) => String::from("up"),
         (true, false) => format!("{off}: does not lead"),
         (true, true) => format!("{off}: does not lead, runs no statements"),
@@ -327,12 +350,13 @@ fn state_of(status: &pb::StatusResponse) -> String {
 fn to_text(seen: &Seen, with_ranges: bool, with_metrics: bool) -> String {
     let ranges = seen.ranges();
     let led = |id: u64| ranges.iter().filter(|r| r.leader_node_id == id && r.leader).count();
+    let lagging = lagging_nodes(seen.answers());
     let mut rows = Vec::new();
     for (info, answer) in &seen.nodes {
         let mut row = vec![info.node_id.to_string(), info.rpc_addr.clone(), info.sql_addr.clone()];
         match answer {
             Ok(status) => row.extend([
-                state_of(status),
+                state_of(status, lagging.contains(&info.node_id)),
                 clock_of(seen, info.node_id),
                 status.ranges.len().to_string(),
                 led(info.node_id).to_string(),
@@ -352,10 +376,12 @@ fn to_text(seen: &Seen, with_ranges: bool, with_metrics: bool) -> String {
     ];
     let mut out = table(&head, rows);
     let without_leader = ranges.iter().filter(|r| !r.leader).count();
-    out += &format!("\n{} ranges, {without_leader} without a leader\n", ranges.len());
+    let (all, short) = (ranges.len(), seen.under_replicated());
+    out +=
+        &format!("\n{all} ranges, {without_leader} without a leader, {short} under-replicated\n");
     out += &format_line(seen);
     if with_ranges {
-        out += &format!("\n{}", ranges_table(&ranges));
+        out += &format!("\n{}", ranges_table(&Census::of(seen.answers()), &ranges));
     }
     if with_metrics {
         for (info, answer) in &seen.nodes {
@@ -380,7 +406,7 @@ fn format_line(seen: &Seen) -> String {
     format!("storage format {format}{}\n", holding.collect::<String>())
 }
 
-fn ranges_table(ranges: &[&pb::RangeStatus]) -> String {
+fn ranges_table(census: &Census, ranges: &[&pb::RangeStatus]) -> String {
     let key = |key: &[u8], none: &str| {
         if key.is_empty() { none.to_string() } else { quorate_txn::keys::Pretty(key).to_string() }
     };
@@ -398,9 +424,10 @@ fn ranges_table(ranges: &[&pb::RangeStatus]) -> String {
             format!("{}.{}", epoch.version, epoch.conf),
             bytes(range.bytes),
             if range.quiet { String::from("quiet") } else { String::from("active") },
+            String::from(health(census, range).name()),
         ]
     };
-    let head = ["range", "start", "end", "leader", "replicas", "epoch", "bytes", "state"];
+    let head = ["range", "start", "end", "leader", "replicas", "epoch", "bytes", "state", "health"];
     table(&head, ranges.iter().map(row).collect())
 }
 
@@ -447,6 +474,7 @@ pub fn node_json(
 }
 
 fn to_json(seen: &Seen) -> serde_json::Value {
+    let census = Census::of(seen.answers());
     let range = |range: &&pb::RangeStatus| {
         let descriptor = range.descriptor.clone().unwrap_or_default();
         let replicas: Vec<u64> = descriptor.replicas.iter().map(|r| r.node_id).collect();
@@ -456,6 +484,7 @@ fn to_json(seen: &Seen) -> serde_json::Value {
             "end": quorate_txn::keys::Pretty(&descriptor.end).to_string(),
             "leader": range.leader.then_some(range.leader_node_id),
             "replicas": replicas, "bytes": range.bytes, "quiet": range.quiet,
+            "health": health(&census, range).name(),
         })
     };
     serde_json::json!({
@@ -497,6 +526,40 @@ mod tests {
     }
 
     #[test]
+    fn strict_fails_while_a_replica_is_missing_or_lacks_data() {
+        let info = |node_id| pb::NodeInfo { node_id, ..Default::default() };
+        let role = pb::ReplicaRole::Voter.into();
+        let replicas = (1..=3).map(|id| pb::Replica { node_id: id, peer_id: id, role }).collect();
+        let descriptor = Some(pb::RangeDescriptor { range_id: 7, replicas, ..Default::default() });
+        let seen = |answering: u64, expected_replicas: u64, lagging: &[u64]| {
+            let answer = |id: u64| {
+                let range = pb::RangeStatus {
+                    descriptor: descriptor.clone(),
+                    leader: id == 1,
+                    lagging_nodes: lagging.to_vec(),
+                    expected_replicas,
+                    ..Default::default()
+                };
+                let status = pb::StatusResponse {
+                    node: Some(info(id)),
+                    ranges: vec![range],
+                    lagging_nodes: lagging.to_vec(),
+                    ..Default::default()
+                };
+                (info(id), Ok(status))
+            };
+            Seen { named: 1, nodes: (1..=answering).map(answer).collect() }
+        };
+        assert!(seen(3, 3, &[]).is_ok());
+        for short in [seen(2, 3, &[]), seen(3, 5, &[]), seen(3, 3, &[3])] {
+            assert!(short.serves_all_keys() && !short.is_ok());
+            assert_eq!(to_json(&short)["ranges"][0]["health"], "under-replicated");
+        }
+        let text = to_text(&seen(3, 3, &[3]), false, false);
+        assert!(text.contains("catching up") && text.contains(", 1 under-replicated"), "{text}");
+    }
+
+    #[test]
     fn another_node_at_its_address_is_not_the_node() {
         let node = Some(pb::NodeInfo { node_id: 6, ..Default::default() });
         let answer = pb::StatusResponse { node, ..Default::default() };
@@ -534,7 +597,8 @@ mod tests {
         assert_eq!(clocks, ["-", "+812 ms ± 1", "-0.3 ms ± 2", "?"]);
         let text = to_text(&seen, false, false);
         assert!(text.contains("clock off by +812 ms: does not lead"), "{text}");
-        let refuses = state_of(&status(pb::ClockState { refuses: true, ahead_us: 0, ..off }));
+        let refuses = status(pb::ClockState { refuses: true, ahead_us: 0, ..off });
+        let refuses = state_of(&refuses, false);
         assert_eq!(refuses, "clock off: does not lead, runs no statements");
         assert_eq!(to_json(&seen)["nodes"][0]["clock"]["others"][0]["offset_us"], 812_345);
     }

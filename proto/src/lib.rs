@@ -4,6 +4,7 @@
 //! * [`ids`]: newtypes for what travels as plain numbers and bytes.
 //! * [`features`]: what each storage format adds.
 //! * [`locality`]: the locations of nodes. `voters`: the majorities of a range.
+//! * [`health`]: whether the replicas of a range have its data.
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
@@ -15,6 +16,7 @@
 pub mod client;
 pub mod error;
 pub mod features;
+pub mod health;
 pub mod ids;
 pub mod locality;
 mod one_task;

@@ -43,7 +43,8 @@ async fn rows(client: &Client, sql: &str) -> Result<Vec<Row>, BenchError> {
 /// Gives each warehouse a range, and has the nodes lead them in turn.
 pub async fn place(client: &Client, scale: &Scale) -> Result<(), BenchError> {
     let nodes = rows(client, "SHOW NODES").await?;
-    let nodes = nodes.iter().filter(|node| node.get::<_, &str>("state") == "up");
+    let nodes =
+        nodes.iter().filter(|node| matches!(node.get::<_, &str>("state"), "up" | "catching up"));
     let nodes = nodes.map(|node| node.get::<_, i64>("node")).cycle();
     for (warehouse, node) in (1..=scale.warehouses).zip(nodes) {
         let sql = format!("ALTER TABLE warehouse ISOLATE VALUES ({warehouse}) TO NODE {node}");

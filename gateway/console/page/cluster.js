@@ -10,7 +10,7 @@ export const nodeName = (node) => node && link(["node", node], html("span", { cl
 
 const TONES = {
   up: "good", done: "good", waiting: "plain", planned: "plain", canceled: "plain",
-  running: "busy", leaving: "busy", drained: "warn", paused: "warn", ok: "good", "under-replicated": "warn",
+  running: "busy", leaving: "busy", "catching up": "warn", drained: "warn", paused: "warn", ok: "good", "under-replicated": "warn",
 };
 
 export const state = (row) => badge(row.state, TONES[row.state] ?? "bad");

@@ -3,7 +3,7 @@
 //! Both answers come from what the nodes report about their replicas. A range without a majority is
 //! left out, because waiting does not help it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -42,12 +42,15 @@ struct Survey {
     ranges: BTreeMap<u64, (pb::RangeDescriptor, u64)>,
     /// The ranges that have a leader.
     led: Vec<u64>,
+    /// The voters that lack data according to their leaders, by range and node (rule N10).
+    lagging: BTreeSet<(u64, u64)>,
 }
 
 impl Survey {
     fn add(&mut self, node: u64, replica: pb::RangeStatus) {
         let Some(range) = replica.descriptor else { return };
         self.applied.insert((range.range_id, node), replica.applied);
+        self.lagging.extend(replica.lagging_nodes.iter().map(|node| (range.range_id, *node)));
         self.led.extend(replica.leader.then_some(range.range_id));
         if self.ranges.get(&range.range_id).is_none_or(|(_, known)| *known < replica.applied) {
             self.ranges.insert(range.range_id, (range, replica.applied));
@@ -65,13 +68,15 @@ impl Survey {
         self.ranges.values().filter(move |(range, _)| is_alive(range))
     }
 
-    /// Whether a node has applied what each range had when `targets` first saw it with a leader.
+    /// Whether a node has applied what each range had when `targets` first saw it with a leader,
+    /// and no leader lists it as lagging.
     fn has_caught_up(&self, node: u64, targets: &mut BTreeMap<u64, u64>) -> bool {
-        let led = std::collections::BTreeSet::from_iter(&self.led);
+        let led = BTreeSet::from_iter(&self.led);
         let mut is_done = true;
         for (range, applied) in self.alive().filter(|(range, _)| led.contains(&range.range_id)) {
             let target = *targets.entry(range.range_id).or_insert(*applied);
             is_done &= !is_on(range, node) || self.has(range, node, target);
+            is_done &= !self.lagging.contains(&(range.range_id, node));
         }
         is_done
     }
@@ -190,6 +195,9 @@ mod tests {
         assert!(!survey(&[Some(90), Some(90), None]).has_caught_up(3, targets));
         assert!(!survey(&[Some(95), Some(95), Some(89)]).has_caught_up(3, targets));
         assert!(survey(&[Some(99), Some(99), Some(90)]).has_caught_up(3, targets));
+        let mut awaits_snapshot = survey(&[Some(99), Some(99), Some(90)]);
+        awaits_snapshot.lagging.insert((7, 3));
+        assert!(!awaits_snapshot.has_caught_up(3, targets));
         let without_majority = survey(&[Some(90), None, Some(5), None, None]);
         assert!(without_majority.has_caught_up(3, &mut BTreeMap::new()));
     }

@@ -1,5 +1,6 @@
 //! Answering calls.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use futures::future::join_all;
 use prost::Message as _;
 use quorate_proto::Placements;
 use quorate_proto::client::MESSAGE_BYTES_MAX;
+use quorate_proto::health::{RangeHealth, Replication};
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
@@ -23,7 +25,7 @@ use quorate_txn::clock::NodeClock;
 use tokio::time::Instant;
 
 use super::config::FEW_RANGES;
-use super::config::{LIVE_FOR, OWN_CALLS_LIVE, RELAYED_TO, Storage};
+use super::config::{OWN_CALLS_LIVE, RELAYED_TO, Storage};
 use super::{Node, runtime};
 use crate::disk::{FolderSpace, FreeSpace as _};
 use crate::range::config::{CALL_TIMEOUT_DEFAULT, CALL_TIMEOUT_MAX};
@@ -486,10 +488,16 @@ impl Node {
         let mut ranges = Vec::new();
         if with_ranges {
             let now = self.ranges.clock.monotonic();
+            let placements = self.placements();
+            let nodes = self.connector.book().len();
             for group in self.raft.status_all().await {
                 let range = group.state.descriptor.as_ref().map_or(0, |d| d.range_id);
                 let replica = self.ranges.replica(quorate_proto::RangeId(range));
+                let known = group.state.descriptor.as_ref().zip(placements.as_deref());
+                let expected = known.map_or(0, |(of, all)| self.expected_copies(of, all, nodes));
                 ranges.push(pb::RangeStatus {
+                    lagging_nodes: group.lagging.iter().map(|node| node.0).collect(),
+                    expected_replicas: expected as u64,
                     requests: replica.map_or(0, |replica| replica.load.a_second(now)),
                     apart: group.state.apart,
                     leader: group.lease.leader,
@@ -505,6 +513,7 @@ impl Node {
         }
         let (disk_used, disk_free) = self.disk_space().await;
         let described = self.described((disk_used, disk_free));
+        let lagging = BTreeSet::from_iter(self.raft.lagging().into_values().flatten());
         let uptime = self.ranges.clock.monotonic().saturating_sub(self.started);
         pb::StatusResponse {
             node: Some(self.info()),
@@ -523,6 +532,7 @@ impl Node {
             format: self.format(),
             newest_format: self.config.newest_format,
             format_max: self.config.format_max.unwrap_or_default(),
+            lagging_nodes: lagging.into_iter().map(|node| node.0).collect(),
         }
     }
 
@@ -546,9 +556,18 @@ impl Node {
         let placements = self.placements().unwrap_or_default();
         let (mut leaderless, mut short, mut misplaced) = (0, 0, 0);
         let nodes = self.connector.book();
+        let lagging = self.raft.lagging();
+        let followers = lagging.values().map(Vec::len).sum::<usize>() as u64;
+        let is_short = |replica: &Replica| {
+            let range = replica.descriptor();
+            let lags = lagging.get(&replica.range).map_or(&[][..], Vec::as_slice);
+            let replication = Replication::of(&range, |node| !lags.contains(&NodeId(node)));
+            let expected = self.expected_copies(&range, &placements, nodes.len());
+            replication.health(expected) != RangeHealth::Ok
+        };
         for replica in self.ranges.replicas() {
             leaderless += u64::from(!self.has_leader(replica.range));
-            short += u64::from(replica.serves() && self.is_short(&replica, &placements));
+            short += u64::from(replica.serves() && is_short(&replica));
             misplaced += u64::from(replica.serves() && is_misplaced(&replica, &placements, &nodes));
         }
         let clock = self.clock_state();
@@ -565,7 +584,7 @@ impl Node {
             ("engine_compactions", engine.compactions, "Compactions that run now.", now),
             ("engine_compaction_debt_bytes", engine.compaction_debt, "Yet to be compacted.", now),
             ("engine_stalled", engine.is_stalled.into(), "1 if writes await compactions.", now),
-            ("replicas_lagging", self.raft.lagging(), "Followers 1,000 entries behind.", now),
+            ("replicas_lagging", followers, "Voters that are silent or lack data.", now),
             ("log_used_bytes", self.log.used_bytes(), "The Raft log on disk.", now),
             ("disk_used_bytes", disk_used, "All data of the node on disk.", now),
             ("disk_free_bytes", disk_free, "What is free on its disk.", now),
@@ -574,7 +593,7 @@ impl Node {
             ("ranges_here", self.ranges.replica_count() as u64, "Replicas here.", now),
             ("ranges_led", self.led().len() as u64, "Ranges that this node leads.", now),
             ("ranges_without_leader", leaderless, "Replicas here that know no leader.", now),
-            ("ranges_short", short, "Ranges led here with too few replicas that answer.", now),
+            ("ranges_short", short, "Ranges led here that are under-replicated.", now),
             ("format", u64::from(self.format()), "The cluster's format.", now),
             ("newest_format", self.config.newest_format.into(), "The newest known here.", now),
             ("clock_off", clock.off.into(), "1 if most other clocks disagree with this one.", now),
@@ -588,13 +607,9 @@ impl Node {
         all
     }
 
-    /// Whether fewer replicas of a range respond than it should have.
-    fn is_short(&self, replica: &Replica, placements: &Placements) -> bool {
-        let range = replica.descriptor();
-        let wanted = placements.of(&range.start, &range.end).copies;
-        let voters = range.replicas.iter().filter(|replica| replica.votes());
-        let answer = voters.filter(|r| self.silent_for(NodeId(r.node_id)) < LIVE_FOR);
-        answer.count() < wanted.unwrap_or(self.config.replication_factor)
+    /// The number of replicas below which a range is under-replicated.
+    fn expected_copies(&self, range: &pb::RangeDescriptor, of: &Placements, nodes: usize) -> usize {
+        of.expected_copies(range, self.config.replication_factor, self.format(), nodes)
     }
 
     /// Whether this node serves a range as its leader.

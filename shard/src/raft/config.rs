@@ -123,7 +123,8 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 /// The rate at which a busy node sends all its snapshots together, and the most for an idle one.
 pub const SNAPSHOT_BYTES_PER_SECOND: std::ops::RangeInclusive<u64> = 32 << 20..=512 << 20;
 
-/// How often the driver reads back what is durable and truncates its logs below it.
+/// How often the driver reads back what is durable and truncates its logs below it. A follower
+/// lags if it lacks an entry that was committed two such looks ago (rule N10).
 pub const COMPACT_EVERY: Duration = Duration::from_secs(2);
 /// A flush is asked for when this many log entries of one group are applied but not durable.
 pub const UNFLUSHED_ENTRIES_MAX: u64 = 100_000;
@@ -150,8 +151,6 @@ pub const PURGE_GROUPS_MAX: usize = 16;
 
 /// A sync of the log that takes this long is counted as slow.
 pub const SLOW_SYNC: Duration = Duration::from_millis(100);
-/// A follower that lacks more than this many entries is counted as lagging.
-pub const LAGGING_ENTRIES: u64 = 1_000;
 /// Learners that lack more than this many entries are not promoted yet.
 pub const PROMOTE_LAG_MAX: u64 = 1_000;
 /// A transfer that has not happened after this many ticks ends with a new term of the old leader.

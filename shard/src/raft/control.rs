@@ -71,7 +71,7 @@ impl Group {
         }
     }
 
-    fn status(&self) -> GroupStatus {
+    fn status(&self, lagging: Vec<NodeId>) -> GroupStatus {
         let progress = match self.leading() {
             true => self.raw.raft.prs().iter().map(|(id, p)| (PeerId(*id), p.matched)).collect(),
             false => Vec::new(),
@@ -85,6 +85,7 @@ impl Group {
             first_index: self.raw.store().truncated().index + 1,
             quiet: self.quiet.is_some(),
             progress,
+            lagging,
         }
     }
 }
@@ -254,7 +255,9 @@ impl Worker {
     ) {
         let wanted = self.groups.values().filter(|group| group.initialised());
         let wanted = wanted.filter(|group| range.is_none_or(|range| range == group.range));
-        answer(answer_to, wanted.map(Group::status).collect());
+        let now = self.now();
+        let status = |group: &Group| group.status(self.lagging_nodes(group, now));
+        answer(answer_to, wanted.map(status).collect());
     }
 }
 

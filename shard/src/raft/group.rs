@@ -99,6 +99,8 @@ pub(crate) struct Group {
     pub held_ticks: u32,
     pub deferred: Deferred,
     pub durable: u64,
+    /// The commit indexes at the last two looks at the log, the older one first (rule N10).
+    pub commit_marks: [u64; 2],
     pub pinned: bool,
     /// The bytes of the entries of loads that are still in the log, and the index of the last one.
     pub bulk_bytes: usize,
@@ -217,6 +219,7 @@ impl Group {
             held_ticks: 0,
             deferred: Deferred::default(),
             durable,
+            commit_marks: [durable; 2],
             pinned: false,
             bulk_bytes: 0,
             bulk_upto: 0,

@@ -26,6 +26,9 @@ use crate::incarnations::Incarnations;
 use crate::log::LogStore;
 use crate::transport::{RaftTransport, SnapshotFile};
 
+/// A range, and the nodes of its lagging voters.
+pub(crate) type Lagging = (RangeId, Vec<NodeId>);
+
 /// What distinguishes one node's driver from another's.
 #[derive(Debug, Clone)]
 pub struct RaftConfig {
@@ -171,8 +174,8 @@ pub(crate) struct NodeShared {
     pub snapshots_sending: Mutex<usize>,
     pub last_flush: Mutex<Duration>,
     pub flushing: AtomicBool,
-    /// For each worker, the lagging followers of the ranges that it leads.
-    pub lagging: Mutex<BTreeMap<usize, usize>>,
+    /// For each worker, the ranges that it leads and that have lagging voters.
+    pub lagging: Mutex<BTreeMap<usize, Vec<Lagging>>>,
     /// This node's disk, if it is watched (rule S5).
     pub disk: OnceLock<Arc<DiskGuard>>,
     pub disks: RwLock<Arc<DiskView>>,
@@ -554,9 +557,9 @@ impl RaftHandle {
         worker.is_hung(self.shared.deps.clock.monotonic())
     }
 
-    /// The followers that are far behind, in the ranges led here.
-    pub fn lagging(&self) -> u64 {
-        self.shared.lagging.lock().values().sum::<usize>() as u64
+    /// The nodes whose voters lacked data a moment ago, by the ranges led here (rule N10).
+    pub fn lagging(&self) -> BTreeMap<RangeId, Vec<NodeId>> {
+        self.shared.lagging.lock().values().flatten().cloned().collect()
     }
 
     /// Counters since the start.

@@ -347,4 +347,6 @@ pub struct GroupStatus {
     pub quiet: bool,
     /// On the leader: peers and the last index each is known to hold.
     pub progress: Vec<(PeerId, u64)>,
+    /// On the leader: the nodes whose voters lack data (rule N10).
+    pub lagging: Vec<NodeId>,
 }

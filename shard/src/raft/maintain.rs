@@ -40,19 +40,7 @@ impl Worker {
             urgent |= group.pinned && behind > 0 && group.durable < needed;
             group.pinned &= behind > 0;
         }
-        let led = self.groups.values().filter(|group| group.leading());
-        let lags = led.flat_map(|group| {
-            group
-                .raw
-                .raft
-                .prs()
-                .iter()
-                .map(|(_, progress)| group.last_index().saturating_sub(progress.matched))
-        });
-        self.node
-            .lagging
-            .lock()
-            .insert(self.number, lags.filter(|lag| *lag > LAGGING_ENTRIES).count());
+        self.look_after_followers(now);
         let due = now >= *self.node.last_flush.lock() + FLUSH_EVERY;
         if urgent || (unflushed && due) {
             flush_beside(&self.node, now);

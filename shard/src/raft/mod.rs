@@ -27,6 +27,7 @@ mod encoding;
 mod group;
 pub mod handle;
 mod held;
+mod lagging;
 pub mod lease;
 pub mod machine;
 mod maintain;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
 
-use super::config::{BUCKETS, PAIR_SILENCE};
+use super::config::{BUCKETS, MEMBER_ABSENT_AFTER, PAIR_SILENCE};
 
 /// The bucket of a range.
 pub fn bucket_of(range: RangeId) -> usize {
@@ -214,6 +214,11 @@ impl Default for Pair {
 }
 
 impl Pair {
+    /// Whether the other node has sent nothing for long.
+    pub fn is_absent(&self, now: Duration) -> bool {
+        self.heard_at + MEMBER_ABSENT_AFTER < now
+    }
+
     /// The heartbeat to send, if a quiet group is led here; it leaves after `now`.
     pub fn heartbeat(&mut self, now: Duration) -> Option<pb::PairHeartbeat> {
         if self.buckets.iter().all(|bucket| bucket.led.is_empty()) {

@@ -240,11 +240,7 @@ impl Worker {
             if group.shared.takes_part() {
                 group.tick(&self.node, &busy, now, &mut self.rng);
                 group.publish(now);
-                let is_absent = |node| {
-                    self.pairs.get(&node).map_or(Duration::ZERO, |pair| pair.heard_at)
-                        + MEMBER_ABSENT_AFTER
-                        < now
-                };
+                let is_absent = |node| self.pairs.get(&node).is_none_or(|pair| pair.is_absent(now));
                 if group.may_quiet(is_absent, now) {
                     group.quiet_announced = true;
                     group.raw.ping();

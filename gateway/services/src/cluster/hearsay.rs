@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_proto::NodeId;
+use quorate_proto::health::{Census, Replication};
 use quorate_proto::pb::{self, node_request, node_response};
 
 use super::Cluster;
@@ -67,9 +68,12 @@ impl Hearsay {
                 .unwrap_or_default();
             (epoch.version, epoch.conf, range.lease, range.applied)
         });
+        let census = Census::of(self.0.values());
         let placed = all.into_iter().filter_map(|range| {
             let descriptor = range.descriptor.clone()?;
             let leader = if range.lease { range.leader_node_id } else { 0 };
+            let replication =
+                if range.lease { census.replication(range) } else { Replication::default() };
             let (start, bytes, requests) = (descriptor.start.clone(), range.bytes, range.requests);
             Some((
                 start,
@@ -80,7 +84,7 @@ impl Hearsay {
                     bytes,
                     requests,
                     apart: range.apart,
-                    is_served: range.lease,
+                    replication,
                 },
             ))
         });

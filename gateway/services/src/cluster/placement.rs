@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_kvclient::runtime;
 use quorate_kvclient::sender::Outgoing;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::health::{Census, Replication};
 use quorate_proto::locality::{Locality, total_nearness};
 use quorate_proto::pb::{self, node_request, node_response, range_request};
 
@@ -28,8 +29,8 @@ pub struct PlacedRange {
     pub descriptor: pb::RangeDescriptor,
     /// The leader's node; 0 if unknown.
     pub leader: u64,
-    /// A leader has answered for it.
-    pub is_served: bool,
+    /// Which of its voters have its data.
+    pub replication: Replication,
     /// The size of the range's rows.
     pub bytes: u64,
     /// Client requests per second.
@@ -46,6 +47,15 @@ impl PlacedRange {
         let leader = status.leader_node_id;
         Some(Self { descriptor: status.descriptor?, leader, ..Self::default() })
     }
+}
+
+/// The status of each range, from its latest leader.
+fn by_leaders(answers: Vec<pb::StatusResponse>) -> BTreeMap<u64, pb::RangeStatus> {
+    let replicas = answers.into_iter().flat_map(|answer| answer.ranges);
+    let mut led = Vec::from_iter(replicas.filter(|status| status.leader));
+    led.sort_by_key(|status| status.term);
+    let id = |range: &pb::RangeStatus| range.descriptor.as_ref().map_or(0, |d| d.range_id);
+    led.into_iter().map(|range| (id(&range), range)).collect()
 }
 
 fn in_the_way(obstacles: &[String]) -> SqlError {
@@ -110,7 +120,9 @@ impl Cluster {
         start: &Bytes,
         end: &Bytes,
     ) -> Result<Vec<PlacedRange>, SqlError> {
-        let known = self.range_status().await?;
+        let answers = self.node_status().await?;
+        let census = Census::of(&answers);
+        let known = by_leaders(answers);
         let mut found = Vec::new();
         let mut from = start.clone();
         loop {
@@ -136,7 +148,7 @@ impl Cluster {
                     placed.is_outdated = led.is_some_and(|led| (&led.start, &led.end) != bounds);
                     placed.leader = status.leader_node_id;
                     (placed.bytes, placed.requests) = (status.bytes, status.requests);
-                    (placed.apart, placed.is_served) = (status.apart, true);
+                    (placed.apart, placed.replication) = (status.apart, census.replication(status));
                 }
                 Some(PlacedRange { descriptor, ..placed })
             }));
@@ -170,13 +182,14 @@ impl Cluster {
 
     /// The ranges as their leaders know them. The list of the meta range lags behind a split.
     async fn led_ranges(&self) -> Result<impl Iterator<Item = PlacedRange>, SqlError> {
-        Ok(self.range_status().await?.into_values().filter_map(PlacedRange::of_status))
+        Ok(by_leaders(self.node_status().await?).into_values().filter_map(PlacedRange::of_status))
     }
 
     /// The range of a key. Just after a split, neither a leader nor the meta range knows the new
     /// range, so its followers and this node's routes count too.
     pub async fn range_of(&self, key: &Bytes) -> Result<Option<PlacedRange>, SqlError> {
-        let mut replicas = self.replica_status().await?;
+        let answers = self.node_status().await?.into_iter();
+        let mut replicas = Vec::from_iter(answers.flat_map(|answer| answer.ranges));
         replicas.sort_by_key(|status| status.leader);
         let cached = self.kv.sender().cached_route(key).map(|route| PlacedRange {
             descriptor: (*route.range).clone(),
@@ -194,18 +207,11 @@ impl Cluster {
         }
     }
 
-    /// The status of each replica on the nodes that answer.
-    async fn replica_status(&self) -> Result<Vec<pb::RangeStatus>, SqlError> {
+    /// The status of each node that answers, with its replicas.
+    async fn node_status(&self) -> Result<Vec<pb::StatusResponse>, SqlError> {
         let nodes = self.members().await?.into_iter();
         let status = futures::future::join_all(nodes.map(|node| self.status_of(node))).await;
-        Ok(status.into_iter().flatten().flat_map(|response| response.ranges).collect())
-    }
-
-    /// The status of each range, from its leader.
-    async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
-        let led = self.replica_status().await?.into_iter().filter(|status| status.leader);
-        let id = |range: &pb::RangeStatus| range.descriptor.as_ref().map_or(0, |d| d.range_id);
-        Ok(led.map(|range| (id(&range), range)).collect())
+        Ok(status.into_iter().flatten().collect())
     }
 
     /// Lists or controls the running and finished moves of replicas.

@@ -1,5 +1,6 @@
 //! Commands about nodes and ranges, such as `SHOW NODES`, `ALTER RANGE` and `DECOMMISSION NODE`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::reports::{MOVES, columns_of_cluster};
 use quorate_planner::parse::{ClusterCommand, SplitTarget, key_span};
 use quorate_planner::types::PgType;
+use quorate_proto::health::lagging_nodes;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::range_move::State;
 use quorate_proto::pb::range_request::Body;
@@ -54,6 +56,7 @@ fn node_row(
     node: &pb::NodeInfo,
     load: &pb::NodeLoad,
     status: Option<&pb::StatusResponse>,
+    lagging: &BTreeSet<u64>,
 ) -> Vec<Datum<'static>> {
     let reported =
         |value: Option<&String>| value.filter(|text| !text.is_empty()).map_or(Datum::Null, text);
@@ -61,6 +64,9 @@ fn node_row(
         (_, pb::NodeStanding::Leaving) => String::from("leaving"),
         (_, pb::NodeStanding::Drained) => String::from("drained"),
         _ if load.disk_full => String::from("disk full"),
+        (true, _) if lagging.contains(&node.node_id) => {
+            String::from(if status.is_some() { "catching up" } else { "silent" })
+        }
         (true, _) => String::from("up"),
         (false, _) if Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER => {
             String::from("does not lead")
@@ -315,21 +321,25 @@ impl Admin<'_> {
         let Some(report) = self.by_majority(self.gateway.cluster.report()).await else {
             let hearsay = self.gateway.cluster.hearsay().await;
             let ranges = hearsay.ranges();
+            let lagging = lagging_nodes(hearsay.nodes().into_iter().filter_map(|(_, said)| said));
             let row = |(node, status): (&pb::NodeInfo, Option<_>)| {
-                node_row(node, &load_of(node.node_id, status.is_some(), &ranges), status)
+                node_row(node, &load_of(node.node_id, status.is_some(), &ranges), status, &lagging)
             };
             return Ok(hearsay.nodes().into_iter().map(row).collect());
         };
         let stay = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
-        let row = async |node: &pb::NodeInfo| {
+        let ask = async |node: &pb::NodeInfo| {
             let load = report.loads.iter().find(|load| load.node_id == node.node_id);
             let load = load.copied().unwrap_or_default();
             let status = match Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER {
                 true => self.gateway.cluster.brief_status_of(NodeId(node.node_id)).await,
                 false => None,
             };
-            node_row(node, &load, status.as_ref())
+            (node.clone(), load, status)
         };
-        Ok(futures::future::join_all(stay.map(row)).await)
+        let asked = futures::future::join_all(stay.map(ask)).await;
+        let lagging = lagging_nodes(asked.iter().filter_map(|(.., status)| status.as_ref()));
+        let rows = asked.iter();
+        Ok(rows.map(|(node, load, said)| node_row(node, load, said.as_ref(), &lagging)).collect())
     }
 }

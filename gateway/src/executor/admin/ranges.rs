@@ -1,7 +1,6 @@
 //! `SHOW RANGES`.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, ObjectId, describe_bound};
@@ -16,7 +15,6 @@ use quorate_txn::keys::{Bucket, Pretty, SHORT_KEYS, TABLE_TAG, table_and_index};
 
 use super::Admin;
 use super::cluster::{id, text};
-use crate::config::NODE_SILENT_AFTER;
 use crate::executor::rows::int8;
 
 /// A range boundary in readable form: `account (id)=(500)`.
@@ -66,18 +64,6 @@ fn bound_without_values(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static
     }
 }
 
-/// Whether a range serves, and has the replicas that it should have on nodes that answer.
-fn state_of(range: &PlacedRange, live: &BTreeSet<u64>, wanted: Option<usize>) -> &'static str {
-    let replicas = &range.descriptor.replicas;
-    let is_live = |replica: &pb::Replica| live.contains(&replica.node_id);
-    let voters = replicas.iter().filter(|replica| replica.votes()).count();
-    match replicas.iter().filter(|replica| replica.votes() && is_live(replica)).count() {
-        _ if !range.is_served || !range.descriptor.is_majority(is_live) => "unavailable",
-        live if live < wanted.unwrap_or(voters) => "under-replicated",
-        _ => "ok",
-    }
-}
-
 impl Admin<'_> {
     pub(super) async fn range_rows(
         &self,
@@ -89,37 +75,25 @@ impl Admin<'_> {
         let report = self.by_majority(fresh).await.map(|(_, report)| report);
         let catalog = store.current();
         let (start, end) = self.keys_of(&catalog, of)?;
-        let (mut placed, live): (_, BTreeSet<u64>) = match &report {
-            Some(report) => {
-                let answers = |load: &&pb::NodeLoad| {
-                    Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER
-                };
-                let live = report.loads.iter().filter(answers).map(|load| load.node_id);
-                (cluster.settled_ranges(&start, &end).await?, live.collect())
-            }
-            None => {
-                let hearsay = cluster.hearsay().await;
-                let nodes = hearsay.nodes().into_iter();
-                (
-                    hearsay.ranges(),
-                    nodes.filter_map(|(node, status)| status.map(|_| node.node_id)).collect(),
-                )
-            }
+        let mut placed = match &report {
+            Some(_) => cluster.settled_ranges(&start, &end).await?,
+            None => cluster.hearsay().await.ranges(),
         };
         placed.retain(|PlacedRange { descriptor: range, .. }| {
             (end.is_empty() || range.start < end) && (range.end.is_empty() || start < range.end)
         });
-        // A cluster with fewer nodes than the usual number of replicas lacks none.
-        let usual = report.map(|report| {
-            let members = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
-            members.count().min(report.replication_factor as usize)
-        });
         let placements = store.placements().unwrap_or_default();
+        let report = report.unwrap_or_default();
+        let members = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
+        let usual = report.replication_factor as usize;
+        let members = members.count();
         let spans = table_spans(&catalog);
         let bound = if self.privileges().is_superuser() { bound } else { bound_without_values };
         let row = |range: &PlacedRange| {
             let pb::RangeDescriptor { start, end, replicas, range_id, .. } = &range.descriptor;
             let nodes = BTreeSet::from_iter(replicas.iter().map(|replica| replica.node_id));
+            let expected =
+                placements.expected_copies(&range.descriptor, usual, report.format, members);
             vec![
                 id(*range_id),
                 bound(&catalog, start),
@@ -128,7 +102,7 @@ impl Admin<'_> {
                 text(Vec::from_iter(nodes.iter().map(u64::to_string)).join(",")),
                 int8(range.bytes),
                 int8(range.requests),
-                text(state_of(range, &live, placements.of(start, end).copies.or(usual))),
+                text(range.replication.health(expected).name()),
                 text(tables_between(&spans, start, end)),
             ]
         };

@@ -3,6 +3,7 @@
 use super::*;
 use crate::node::GatewayHook;
 use quorate_proto::{PlacedSpan, Placement, Placements};
+use quorate_txn::keys::DB_START;
 
 /// Longer than a restart takes, and than a pause of a busy machine.
 const REPLACE_AFTER: Duration = Duration::from_secs(4);
@@ -235,39 +236,59 @@ async fn a_late_report_of_a_leader_that_was_is_put_right() {
     cluster.stop().await;
 }
 
-/// A gateway whose tables want one replica.
-struct OneCopy;
+/// A gateway with one table, which asks for a number of replicas.
+struct Asking(parking_lot::Mutex<Arc<Placements>>);
+
+impl Asking {
+    /// The table has all keys but those of the meta range.
+    fn for_copies(copies: usize) -> Arc<Placements> {
+        let start = Bytes::from_static(DB_START);
+        let placement = Placement { copies: Some(copies), ..Placement::default() };
+        Arc::new(Placements {
+            system: Vec::from([Bytes::new()..start.clone()]),
+            spans: vec![PlacedSpan { start, end: Bytes::new(), placement }],
+            copies_max: copies,
+            ..Placements::default()
+        })
+    }
+}
 
 #[async_trait::async_trait]
-impl GatewayHook for OneCopy {
+impl GatewayHook for Asking {
     async fn barrier(&self, catalog_version: u64) -> u64 {
         catalog_version
     }
 
     fn placements(&self) -> Option<Arc<Placements>> {
-        let placement = Placement { copies: Some(1), ..Placement::default() };
-        let span =
-            PlacedSpan { start: quorate_txn::keys::DB_START.into(), end: Bytes::new(), placement };
-        Some(Arc::new(Placements { spans: vec![span], ..Placements::default() }))
+        Some(self.0.lock().clone())
     }
 }
 
 /// An operator alerted by the metric must find something to repair.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_that_wants_one_replica_does_not_lack_any() {
+async fn a_single_node_lacks_only_the_replicas_that_a_table_asks_for() {
     let cluster = Cluster::start(1).await;
     let node = cluster.any();
+    let gateway = Arc::new(Asking(Asking::for_copies(2).into()));
+    node.set_gateway(gateway.clone());
     let short = async |wanted: f64| {
-        let status = node_request::Body::Status(pb::StatusRequest { ranges: false });
-        let mut call = cluster.make_call(Vec::new());
-        call.node = Some(pb::NodeRequest { body: Some(status) });
-        let answer = cluster.call(node, call).await.node.and_then(|answer| answer.body);
-        let Some(node_response::Body::Status(status)) = answer else { panic!("{answer:?}") };
-        let short = status.metrics["ranges_short"];
+        let short = node.status(false).await.metrics["ranges_short"];
         ((short - wanted).abs() < 0.5).then_some(())
     };
-    until("both ranges lack replicas", || short(2.0)).await;
-    node.set_gateway(Arc::new(OneCopy));
-    until("the meta range alone does", || short(1.0)).await;
+    until("the table's range lacks a replica", || short(1.0)).await;
+    *gateway.0.lock() = Asking::for_copies(1);
+    until("no range does", || short(0.0)).await;
+    cluster.stop().await;
+}
+
+/// Rule N11.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_meta_range_has_as_many_replicas_as_a_table_for_as_long_as_it_asks() {
+    let cluster = Cluster::start(5).await;
+    let gateway = Arc::new(Asking(Asking::for_copies(5).into()));
+    cluster.live().for_each(|node| node.set_gateway(gateway.clone()));
+    cluster.wait_for_replicas(5).await;
+    *gateway.0.lock() = Arc::default();
+    cluster.wait_for_replicas(3).await;
     cluster.stop().await;
 }
