@@ -306,7 +306,7 @@ pub enum AdminCommand {
         /// Also list every range
         #[arg(long)]
         ranges: bool,
-        /// Exit with 1 if ranges are unavailable
+        /// Exit with 1 if ranges are unavailable or under-replicated
         #[arg(long)]
         strict: bool,
         /// Also list every metric of each node

@@ -26,7 +26,7 @@ groups:
         expr: quorate_shard_ranges_short > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Ranges have too few replicas that answer."}
+        annotations: {summary: "Ranges have too few replicas with their data."}
       - alert: QuorateConstraintsUnmet
         expr: quorate_shard_ranges_misplaced > 0
         for: 15m
@@ -36,7 +36,7 @@ groups:
         expr: quorate_shard_replicas_lagging > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Replicas are far behind their leader."}
+        annotations: {summary: "Replicas are silent or far behind their leader."}
       - alert: QuorateDiskAlmostFull
         expr: quorate_shard_disk_free_bytes < quorate_shard_disk_used_bytes / 4
         for: 10m
