@@ -10,6 +10,7 @@
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
 //! * [`programs`]: how a shard runs the scan programs of a SQL engine.
 //! * [`tls`]: certificates, and encrypted connections. [`saslprep`]: how passwords are normalized.
+//! * [`open_files`]: who may keep a file open. [`threads`]: calls that wait for a disk.
 //! * [`trace`]: spans that continue across nodes.
 //! * [`error`]: what can go wrong on the way, sorted by what the caller must do.
 
@@ -20,10 +21,12 @@ pub mod health;
 pub mod ids;
 pub mod locality;
 mod one_task;
+pub mod open_files;
 pub mod placement;
 pub mod programs;
 pub mod saslprep;
 pub mod service;
+pub mod threads;
 pub mod tls;
 pub mod trace;
 mod voters;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use quorate_proto::threads::blocking;
 use quorate_proto::{NodeId, pb};
 use quorate_txn::keys::DB_START;
 
@@ -209,7 +210,10 @@ impl fmt::Display for DiskState {
 pub struct DiskGuard {
     source: Arc<dyn FreeSpace>,
     reserve: Reserve,
+    /// Never locked during a call to the disk.
     inner: Mutex<Inner>,
+    /// Whether the ballast is on the disk. Locked during a poll.
+    ballast_held: Mutex<bool>,
     /// Bytes of writes since they last caused a poll.
     unpolled_bytes: AtomicU64,
 }
@@ -218,7 +222,6 @@ pub struct DiskGuard {
 struct Inner {
     state: DiskState,
     room: pb::DiskRoom,
-    ballast_held: bool,
     /// The effect of the entries accepted below the reserve, in this period and the one before.
     accepted: [u64; 2],
 }
@@ -236,9 +239,10 @@ impl DiskGuard {
             Reserve::Default | Reserve::Bytes(_) => false,
         };
         let room = pb::DiskRoom::default();
-        let inner =
-            Mutex::new(Inner { state: DiskState::Ok, room, ballast_held, accepted: [0; 2] });
-        let guard = Self { source, reserve, inner, unpolled_bytes: AtomicU64::new(0) };
+        let inner = Mutex::new(Inner { state: DiskState::Ok, room, accepted: [0; 2] });
+        let ballast_held = Mutex::new(ballast_held);
+        let guard =
+            Self { source, reserve, inner, ballast_held, unpolled_bytes: AtomicU64::new(0) };
         guard.poll()?;
         Ok(guard)
     }
@@ -259,25 +263,28 @@ impl DiskGuard {
     /// # Errors
     /// An I/O error; the state is unchanged.
     pub fn poll(&self) -> io::Result<DiskState> {
-        let mut inner = self.inner.lock();
+        let mut ballast_held = self.ballast_held.lock();
         let space = self.source.space()?;
         let reserve = self.reserve_bytes(space);
         // The ballast's bytes count as free.
-        let held = if inner.ballast_held { reserve } else { 0 };
+        let held = if *ballast_held { reserve } else { 0 };
         let free = match self.reserve {
             Reserve::Ballast { .. } => space.free.saturating_add(held),
             Reserve::Default | Reserve::Bytes(_) => space.free,
         };
         let resume_above = reserve.saturating_add(reserve / 100 * RESUME_PERCENT);
-        let enough = match inner.state {
+        let enough = match self.state() {
             DiskState::Ok => free > reserve,
             DiskState::ReserveReached { .. } => free > resume_above,
         };
-        inner.state =
+        let state =
             if enough { DiskState::Ok } else { DiskState::ReserveReached { free, reserve } };
+        let mut inner = self.inner.lock();
+        inner.state = state;
         inner.room = pb::DiskRoom { free, reserve };
-        self.set_ballast(&mut inner, enough)?;
-        Ok(inner.state)
+        drop(inner);
+        self.set_ballast(&mut ballast_held, enough)?;
+        Ok(state)
     }
 
     /// The state for a write of `bytes` bytes. Polls when enough bytes have added up: fast writers
@@ -286,7 +293,7 @@ impl DiskGuard {
         if self.unpolled_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= POLL_EVERY_BYTES {
             self.unpolled_bytes.store(0, Ordering::Relaxed);
             // The periodic poll logs errors.
-            let _ = self.poll();
+            let _ = blocking(|| self.poll());
         }
         self.state()
     }
@@ -320,16 +327,16 @@ impl DiskGuard {
         }
     }
 
-    fn set_ballast(&self, inner: &mut Inner, hold: bool) -> io::Result<()> {
+    fn set_ballast(&self, is_held: &mut bool, hold: bool) -> io::Result<()> {
         let Reserve::Ballast { path, bytes } = &self.reserve else {
             return Ok(());
         };
-        if hold && !inner.ballast_held {
+        if hold && !*is_held {
             write_ballast(path, *bytes)?;
-            inner.ballast_held = true;
-        } else if !hold && inner.ballast_held {
+            *is_held = true;
+        } else if !hold && *is_held {
             fs::remove_file(path)?;
-            inner.ballast_held = false;
+            *is_held = false;
         }
         Ok(())
     }

@@ -477,11 +477,20 @@ pub fn resident_bytes(pid: u32) -> u64 {
 /// Makes the allocations of a process fail beyond so many bytes, so that a fault in it does not
 /// take the machine's memory.
 pub fn cap_address_space(pid: u32, bytes: u64) {
-    let limit = libc::rlimit { rlim_cur: bytes, rlim_max: bytes };
+    cap(pid, libc::RLIMIT_AS, bytes);
+}
+
+/// Lowers the limit of open files of a running process.
+pub fn cap_open_files(pid: u32, files: u64) {
+    cap(pid, libc::RLIMIT_NOFILE, files);
+}
+
+fn cap(pid: u32, resource: libc::__rlimit_resource_t, most: u64) {
+    let limit = libc::rlimit { rlim_cur: most, rlim_max: most };
     #[expect(unsafe_code, reason = "the standard library cannot limit another process")]
     // SAFETY: the pointer is valid for the call, and the old limit is not asked for.
     let failed =
-        unsafe { libc::prlimit(pid.cast_signed(), libc::RLIMIT_AS, &limit, std::ptr::null_mut()) };
+        unsafe { libc::prlimit(pid.cast_signed(), resource, &limit, std::ptr::null_mut()) };
     assert_eq!(failed, 0, "the limit is set");
 }
 

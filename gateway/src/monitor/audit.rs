@@ -14,6 +14,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::session::activity::AuditAccess;
 use quorate_planner::syntax::fingerprint::without_values;
 use quorate_proto::Timestamp;
+use quorate_proto::threads::blocking;
 
 use super::activity::Activity;
 
@@ -76,8 +77,7 @@ impl Event<'_> {
             "allowed": !self.error.is_some_and(is_denial),
             "sqlstate": self.error.map_or("00000", |error| error.sqlstate.code()),
         });
-        let written =
-            open(path).and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()));
+        let written = blocking(|| open(path)?.write_all(format!("{line}\n").as_bytes()));
         if let Err(error) = written {
             tracing::error!(%error, %line, "the audit log cannot be written");
         }

@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_proto::NodeService;
 use quorate_proto::pb::{self, node_request, node_response};
+use quorate_proto::threads::blocking;
 use quorate_proto::tls::incoming::{Guests, Incoming};
 use quorate_proto::tls::{self, Identity, Link};
 use quorate_services::scram::same;
@@ -45,10 +46,10 @@ pub struct Peer {
     pub is_encrypted: bool,
 }
 
-/// A listener of TLS connections for the HTTP server.
-struct Encrypted(Incoming);
+/// The listener of the HTTP server.
+struct Links(Incoming);
 
-impl Listener for Encrypted {
+impl Listener for Links {
     type Io = Link;
     type Addr = Peer;
 
@@ -64,15 +65,9 @@ impl Listener for Encrypted {
     }
 }
 
-impl Connected<IncomingStream<'_, Encrypted>> for Peer {
-    fn connect_info(stream: IncomingStream<'_, Encrypted>) -> Self {
+impl Connected<IncomingStream<'_, Links>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, Links>) -> Self {
         stream.remote_addr().clone()
-    }
-}
-
-impl Connected<IncomingStream<'_, TcpListener>> for Peer {
-    fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
-        Self { address: *stream.remote_addr(), identity: None, is_encrypted: false }
     }
 }
 
@@ -109,12 +104,13 @@ pub fn serve(listener: TcpListener, routes: Arc<OnceLock<Router>>) -> BoxFuture<
         let app = Router::new().route("/health/live", get(async || "ok\n"));
         let app = app.fallback(pass_on).with_state(routes);
         let service = app.into_make_service_with_connect_info::<Peer>();
-        let ended = match tls::node_certs() {
-            None => axum::serve(listener, service).await,
-            Some(certs) => match Incoming::new(listener, certs.clone(), Guests::All) {
-                Ok(incoming) => axum::serve(Encrypted(incoming), service).await,
-                Err(error) => Err(error),
-            },
+        let incoming = match tls::node_certs() {
+            None => Incoming::plain(listener),
+            Some(certs) => Incoming::new(listener, certs.clone(), Guests::All),
+        };
+        let ended = match incoming {
+            Ok(incoming) => axum::serve(Links(incoming), service).await,
+            Err(error) => Err(error),
         };
         if let Err(e) = ended {
             tracing::error!(error = %e, "the HTTP server ended");
@@ -126,7 +122,7 @@ pub fn serve(listener: TcpListener, routes: Arc<OnceLock<Router>>) -> BoxFuture<
 fn token() -> Option<String> {
     static WARNED: Once = Once::new();
     let path = tls::node_certs()?.dir().join(TOKEN_FILE);
-    let problem = match std::fs::read_to_string(&path) {
+    let problem = match blocking(|| std::fs::read_to_string(&path)) {
         Ok(text) if text.trim().is_empty() => String::from("the file is empty"),
         Ok(text) => return Some(text.trim().to_owned()),
         Err(error) => error.to_string(),

@@ -25,6 +25,7 @@ use lobby::{Lobby, Seat};
 use login::Refusal;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::open_files::{self, Purpose};
 use quorate_proto::tls::link::{begins_encrypted, encrypt_for_client};
 use quorate_proto::tls::{self, Link};
 use tokio::net::{TcpListener, TcpStream};
@@ -68,6 +69,11 @@ async fn accept(
     let lobby = Lobby::default();
     loop {
         match listener.accept().await {
+            Ok((socket, _)) if !Purpose::Login.may_keep(&socket) => {
+                // Not in a task, so that such sockets do not add up. A new one has room to write.
+                let mut wire = Wire::new(Link::Plain(socket));
+                let _ = startup::reject(&mut wire, &out_of_files()).await;
+            }
             Ok((socket, from)) => {
                 let seat = lobby.enter(from.ip());
                 let session = serve_one(gateway.clone(), socket, seat, sole_verifier.clone());
@@ -99,7 +105,8 @@ pub async fn refuse_all(listener: &TcpListener) {
             runtime::pause(ACCEPT_RETRY_PAUSE).await;
             continue;
         };
-        let Some(seat) = lobby.enter(from.ip()) else { continue };
+        let seat = lobby.enter(from.ip()).filter(|_| Purpose::Login.may_keep(&socket));
+        let Some(seat) = seat else { continue };
         runtime::spawn(runtime::within(STARTUP_TIMEOUT, async move {
             let _seat = seat;
             let error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node has no cluster yet")
@@ -174,6 +181,14 @@ fn refusal_of_session(gateway: &Gateway, sessions: usize, is_superuser: bool) ->
     Some(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message))
 }
 
+/// The refusal of a client that would take the open files of storage.
+fn out_of_files() -> SqlError {
+    let limit = open_files::limit();
+    SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already")
+        .with_detail(format!("The node may open {limit} files, and sessions get half of them."))
+        .with_hint("Raise its limit of open files.")
+}
+
 async fn serve_one(
     gateway: Arc<Gateway>,
     socket: TcpStream,
@@ -188,6 +203,7 @@ async fn serve_one(
     let mut stopping = gateway.stop.stopping();
     let late = stopping.has_reached(Stage::Draining);
     socket.set_nodelay(true)?;
+    let has_room = Purpose::Session.may_keep(&socket);
     let (address, server) = (socket.peer_addr().ok(), socket.local_addr().ok());
     let received = begin(socket, Some(&gateway.sessions));
     let received = tokio::select! {
@@ -231,8 +247,9 @@ async fn serve_one(
     let statuses = session.reported_settings();
     let registration = startup::welcome(&mut wire, &gateway.cancels, &statuses)?;
     // Counting after the registration keeps clients that log in together within the limit.
-    if let Some(error) = refusal_of_session(&gateway, gateway.cancels.len(), session.is_superuser())
-    {
+    let refusal = refusal_of_session(&gateway, gateway.cancels.len(), session.is_superuser());
+    let lacks_files = !has_room && !session.is_superuser();
+    if let Some(error) = refusal.or_else(|| lacks_files.then(out_of_files)) {
         drop(registration);
         return startup::reject(&mut wire, &error).await;
     }

@@ -10,6 +10,7 @@ use datafusion::execution::disk_manager::{DiskManager, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::spill_file::{SpillFile, SpillWriter, TempFileFactory};
 use futures::stream::BoxStream;
+use quorate_proto::threads::blocking;
 use quorate_types::memory::spill_folder;
 
 /// DataFusion's resources, except for the memory of a query.
@@ -32,7 +33,8 @@ struct Guarded<T>(T);
 
 impl TempFileFactory for Guarded<Arc<DiskManager>> {
     fn create_temp_file(&self, description: &str) -> DfResult<Arc<dyn SpillFile>> {
-        Ok(Arc::new(Guarded(self.0.create_tmp_file(description)?)))
+        quorate_spill::check_open_files().map_err(io::Error::other)?;
+        Ok(Arc::new(Guarded(blocking(|| self.0.create_tmp_file(description))?)))
     }
 }
 
@@ -57,7 +59,7 @@ impl SpillFile for Guarded<Arc<dyn SpillFile>> {
 impl Write for Guarded<Box<dyn SpillWriter>> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         quorate_spill::check_disk(bytes.len() as u64).map_err(io::Error::other)?;
-        self.0.write(bytes)
+        blocking(|| self.0.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -67,6 +69,6 @@ impl Write for Guarded<Box<dyn SpillWriter>> {
 
 impl SpillWriter for Guarded<Box<dyn SpillWriter>> {
     fn finish(&mut self) -> DfResult<()> {
-        self.0.finish()
+        blocking(|| self.0.finish())
     }
 }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
+use quorate_proto::threads::blocking;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 fn failed(error: &io::Error) -> SqlError {
@@ -17,8 +18,10 @@ pub(crate) fn damaged() -> SqlError {
 }
 
 pub(crate) fn create() -> SqlResult<File> {
+    crate::check_open_files()?;
     let folder = quorate_types::memory::spill_folder();
-    folder.map_or_else(tempfile::tempfile, tempfile::tempfile_in).map_err(|error| failed(&error))
+    let file = blocking(|| folder.map_or_else(tempfile::tempfile, tempfile::tempfile_in));
+    file.map_err(|error| failed(&error))
 }
 
 /// Where a block is.
@@ -33,7 +36,7 @@ impl Extent {
     /// Writes a block, unless the disk would fall below its reserve.
     pub fn write(file: &File, offset: u64, block: &[u8]) -> SqlResult<Self> {
         crate::check_disk(block.len() as u64)?;
-        file.write_all_at(block, offset).map_err(|error| failed(&error))?;
+        blocking(|| file.write_all_at(block, offset)).map_err(|error| failed(&error))?;
         Ok(Self { offset, len: block.len(), checksum: crc32fast::hash(block) })
     }
 

@@ -22,7 +22,8 @@ use std::sync::{Arc, OnceLock};
 
 pub use entries::Entries;
 pub use fifo::Fifo;
-use quorate_types::error::SqlResult;
+use quorate_proto::open_files::Purpose;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use run::Run;
 pub use run::RunWriter;
 pub use sorter::{Sorted, Sorter};
@@ -46,6 +47,19 @@ pub fn guard_disk(check: DiskCheck) {
 /// `53100`.
 pub fn check_disk(bytes: u64) -> SqlResult<()> {
     DISK_CHECK.get().map_or(Ok(()), |check| check(bytes))
+}
+
+/// Fails if one more temporary file could take an open file from storage.
+///
+/// # Errors
+/// `53000`.
+pub fn check_open_files() -> SqlResult<()> {
+    if Purpose::TemporaryFile.has_room() {
+        return Ok(());
+    }
+    let message = "could not create a temporary file: the node has too many open files";
+    let error = SqlError::new(SqlState::INSUFFICIENT_RESOURCES, message);
+    Err(error.with_hint("Raise the node's limit of open files, or close connections."))
 }
 
 /// A merge that is under way. Its inputs stay in use until it ends.

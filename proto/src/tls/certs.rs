@@ -129,6 +129,10 @@ impl Certs {
     /// The current contents of the folder. Files that cannot be used, perhaps because they are half
     /// written, are logged, and the previous ones stay in use.
     pub fn configs(&self) -> Configs {
+        crate::threads::blocking(|| self.reload())
+    }
+
+    fn reload(&self) -> Configs {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let stamps = stamps(&self.dir, &self.name);
         if stamps != loaded.stamps {

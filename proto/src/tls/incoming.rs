@@ -20,6 +20,7 @@ use tonic::{Request, Status};
 
 use super::link::{Link, begins_encrypted, encrypt_for_client, encrypt_for_node};
 use super::{Certs, Identity, failures};
+use crate::open_files::Purpose;
 
 /// How long a connection may take to begin.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,6 +53,18 @@ impl Incoming {
     /// # Errors
     /// The listener has no address.
     pub fn new(listener: TcpListener, certs: Arc<Certs>, guests: Guests) -> io::Result<Self> {
+        Self::start(listener, Some(certs), guests)
+    }
+
+    /// The same for the HTTP server of a node without certificates.
+    ///
+    /// # Errors
+    /// The listener has no address.
+    pub fn plain(listener: TcpListener) -> io::Result<Self> {
+        Self::start(listener, None, Guests::All)
+    }
+
+    fn start(listener: TcpListener, certs: Option<Arc<Certs>>, guests: Guests) -> io::Result<Self> {
         let addr = listener.local_addr()?;
         let (taken, links) = mpsc::channel(1);
         tokio::spawn(accept(listener, certs, guests, taken));
@@ -74,12 +87,13 @@ impl Incoming {
 
 async fn accept(
     listener: TcpListener,
-    certs: Arc<Certs>,
+    certs: Option<Arc<Certs>>,
     guests: Guests,
     taken: mpsc::Sender<(Link, SocketAddr)>,
 ) {
     let places = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let silent = Arc::new(Semaphore::new(SILENT_MAX));
+    let purpose = if matches!(guests, Guests::All) { Purpose::Http } else { Purpose::Rpc };
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -89,6 +103,9 @@ async fn accept(
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        if !purpose.may_keep(&socket) {
+            continue;
+        }
         let Ok(waiting) = silent.clone().acquire_owned().await else { return };
         let (places, certs) = (places.clone(), certs.clone());
         let (guests, taken) = (guests.clone(), taken.clone());
@@ -102,7 +119,7 @@ async fn accept(
                 has_spoken = true;
                 drop(waiting);
                 let _place = places.acquire().await.map_err(io::Error::other)?;
-                begin(socket, &certs, &guests).await
+                begin(socket, certs.as_deref(), &guests).await
             };
             let begun = tokio::time::timeout(HANDSHAKE_TIMEOUT, begun).await;
             match begun.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -117,9 +134,10 @@ async fn accept(
     }
 }
 
-async fn begin(socket: TcpStream, certs: &Certs, guests: &Guests) -> io::Result<Link> {
+async fn begin(socket: TcpStream, certs: Option<&Certs>, guests: &Guests) -> io::Result<Link> {
     let denied = |why: String| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     socket.set_nodelay(true)?;
+    let Some(certs) = certs else { return Ok(Link::Plain(socket)) };
     if !begins_encrypted(&socket).await? {
         return match certs.is_open() {
             true => Ok(Link::Plain(socket)),

@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_proto::client::{MESSAGE_BYTES_MAX, WINDOW_BYTES};
+use quorate_proto::open_files::Purpose;
 use quorate_proto::pb::node_server::{Node as Service, NodeServer};
 use quorate_proto::tls::incoming::{Guests, Incoming, is_from_user, require_node};
 use quorate_proto::{CallServer, NodeService, pb, tls};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::server::TcpIncoming;
@@ -149,6 +151,10 @@ async fn run(
         None => {
             // The server's own setting is not for sockets that it is handed.
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+            let incoming = incoming.filter(|accepted| match accepted {
+                Ok(socket) => Purpose::Rpc.may_keep(socket),
+                Err(_) => true,
+            });
             Box::pin(server.serve_with_incoming_shutdown(incoming, signal))
         }
     };

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use quorate_proto::client::{Lane, MESSAGE_BYTES_MAX};
 use quorate_proto::pb::node_client::NodeClient;
 use quorate_proto::pb::snapshot_chunk::Part;
+use quorate_proto::threads::blocking;
 use quorate_proto::{NodeId, RemoteNode, pb};
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::{mpsc, oneshot};
@@ -123,7 +124,7 @@ impl RaftTransport for RemoteTransport {
             if let Err(why) = &outcome {
                 tracing::warn!(%node, why, "a snapshot did not arrive");
             }
-            snapshot.finish(outcome.is_ok());
+            blocking(|| snapshot.finish(outcome.is_ok()));
         });
     }
 
@@ -320,7 +321,8 @@ pub async fn serve_snapshot(
 ) -> Result<pb::SnapshotEnd, Status> {
     let mut receiver = SnapshotReceiver::new(handle.clone());
     while let Some(chunk) = chunks.next().await {
-        receiver.take(chunk?)?;
+        let chunk = chunk?;
+        blocking(|| receiver.take(chunk))?;
     }
     receiver.finish()?;
     Ok(pb::SnapshotEnd {})
@@ -423,7 +425,7 @@ impl SnapshotReceiver {
 impl Drop for SnapshotReceiver {
     fn drop(&mut self) {
         if !self.handed_over {
-            remove_files(&self.files);
+            blocking(|| remove_files(&self.files));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use quorate_tests::bank::{connect, sqlstate};
-use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::cluster::{Cluster, Options, cap_open_files};
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 
@@ -28,6 +28,40 @@ async fn the_last_connections_are_for_superusers() {
         [connect(&url).await.expect("reserved"), connect(&url).await.expect("reserved")];
     assert_eq!(sqlstate(&connect(&url).await.expect_err("the node is full")), "53300");
     drop((app, superusers));
+    wait_until_async("there is room again", PATIENCE, async || connect(&as_app).await.is_ok())
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_leave_storage_its_open_files() {
+    const FILES: usize = 256;
+    let _permit = permit::light().await;
+    let cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let url = cluster.url(0);
+    let first = connect(&url).await.expect("it answers");
+    text(&first, "CREATE ROLE app LOGIN").await;
+    text(&first, "CREATE TABLE kept (id int PRIMARY KEY, body text)").await;
+    cap_open_files(cluster.pid(0), FILES as u64);
+    let as_app = url.replacen("quorate@", "app@", 1);
+    let mut pool = Vec::new();
+    let refused = loop {
+        match connect(&as_app).await {
+            Ok(client) => pool.push(client),
+            Err(error) => break error,
+        }
+        assert!(pool.len() < FILES / 2);
+    };
+    assert_eq!(sqlstate(&refused), "53300");
+    // Connections that never say anything, more than the node may have.
+    let mut silent = Vec::new();
+    for _ in 0..FILES {
+        silent.push(tokio::net::TcpStream::connect(cluster.rpc_addr(0)).await.expect("it listens"));
+    }
+    // More than one file of the Raft log.
+    for id in 0..20 {
+        text(&first, &format!("INSERT INTO kept VALUES ({id}, repeat('x', 1000000))")).await;
+    }
+    drop((pool, silent));
     wait_until_async("there is room again", PATIENCE, async || connect(&as_app).await.is_ok())
         .await;
 }

@@ -36,7 +36,7 @@ const ARROWS: &[Arrow] = &[
     Arrow { crate_folder: "planner/vectors", may_use: &[], knows_nothing_of: WITHOUT_DATAFUSION },
     Arrow {
         crate_folder: "planner/spill",
-        may_use: &["types"],
+        may_use: &["types", "proto"],
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
