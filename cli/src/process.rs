@@ -49,6 +49,30 @@ pub fn restart_as(arguments: Vec<OsString>, (name, value): (&str, &str)) -> std:
     }
 }
 
+/// Ends the process, although some of its threads are stuck in the kernel.
+///
+/// Exit handlers would wait for RocksDB's threads, so none run. Files stay open until the last
+/// thread has ended, so the sockets are shut down first: peers and clients then stop waiting.
+#[expect(unsafe_code, reason = "no safe crate in use offers `_exit`, or calls on a bare number")]
+pub fn end_at_once(code: u8) -> ! {
+    let files = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    for file in files.filter_map(|file| file.file_name().to_str()?.parse::<i32>().ok()) {
+        let mut domain = libc::AF_UNIX;
+        let mut length = size_of_val(&domain) as libc::socklen_t;
+        // SAFETY: both pointers are to live values of the stated size, and nothing is closed.
+        unsafe {
+            let place = (&raw mut domain).cast();
+            libc::getsockopt(file, libc::SOL_SOCKET, libc::SO_DOMAIN, place, &raw mut length);
+            // The runtime needs its local sockets. An inherited one lacks the flag.
+            if domain != libc::AF_UNIX && libc::fcntl(file, libc::F_GETFD) == libc::FD_CLOEXEC {
+                libc::shutdown(file, libc::SHUT_RDWR);
+            }
+        }
+    }
+    // SAFETY: it ends the process as a kill would, which the data survives.
+    unsafe { libc::_exit(code.into()) }
+}
+
 /// A random id for a cluster.
 pub fn random_id() -> Vec<u8> {
     rand::random::<[u8; 16]>().to_vec()

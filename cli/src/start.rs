@@ -20,6 +20,9 @@ use crate::serving::{Listeners, ServeError, Serving, listen};
 /// The variable in which a process that restarts passes its SQL, RPC and HTTP addresses on.
 const BOUND_ADDRESSES: &str = "QUORATE_BOUND_ADDRESSES";
 
+/// The exit code of a node whose disk hangs: `EX_IOERR` of `sysexits.h`.
+const DISK_LOST: u8 = 74;
+
 fn announce(serving: &Serving, rpc_addr: &str, http_addr: Option<&str>) {
     if serving.is_open() {
         say!("open: everybody who can connect may do everything (see --certs-dir)");
@@ -162,6 +165,9 @@ fn node_config(
     node.postpones_load_splits = config.postpones_load_splits;
     node.max_clock_offset = config.max_clock_offset;
     node.format_max = config.max_format;
+    node.on_lost_disk = Some(Arc::new(|| {
+        process::end_at_once(DISK_LOST);
+    }));
     if let Some(bytes) = config.disk_reserve {
         node.reserve = Reserve::Bytes(bytes);
     }

@@ -47,6 +47,11 @@ groups:
         for: 0m
         labels: {severity: critical}
         annotations: {summary: "Free space is below the reserve."}
+      - alert: QuorateDiskHangs
+        expr: quorate_shard_disk_hung == 1
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "A write to the disk does not return."}
       - alert: QuorateSlowSyncs
         expr: rate(quorate_shard_log_sync_seconds_total[5m]) / rate(quorate_shard_log_syncs_total[5m]) > 0.05
         for: 10m

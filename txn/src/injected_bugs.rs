@@ -107,6 +107,8 @@ pub enum Bug {
     HeartbeatsQueued,
     /// A write is admitted by its own size, whatever it moves to `history` (S10).
     EffectsUnweighed,
+    /// A write that does not return from the disk is never noticed (S11).
+    HangUnnoticed,
     /// The known incarnations of a node are ignored (N1).
     OlderCopyLetIn,
     /// A gateway that was marked as absent continues without removing its mark (N5).

@@ -13,11 +13,13 @@ mod check;
 pub mod conformance;
 mod files;
 pub mod mem;
+mod pending;
 mod record;
 pub mod store;
 mod synced;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +28,7 @@ use raft::eraftpb::{Entry, HardState};
 
 pub use batch::{LogBatch, LogOp};
 pub use mem::MemLog;
+pub use pending::{PendingWrite, PendingWrites};
 pub use store::{LogConfig, RaftEngineLog};
 
 /// A log error.
@@ -141,6 +144,16 @@ pub trait LogStore: Send + Sync + fmt::Debug {
     /// does not block may be slow all the same, in a simulation.
     fn busy_for(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Whether a task that would write must wait for ever instead: a hung disk, in a simulation.
+    fn hangs(&self) -> bool {
+        false
+    }
+
+    /// The writes that wait for the disk (rule S11). A log in memory has none.
+    fn pending_writes(&self) -> Arc<PendingWrites> {
+        Arc::default()
     }
 }
 

@@ -37,7 +37,7 @@ use super::cache::EntryCache;
 use super::check::check;
 use super::files::LogFiles;
 use super::record::SYNCED;
-use super::{LogBatch, LogError, LogOp, LogStore, Truncated, check_bounds};
+use super::{LogBatch, LogError, LogOp, LogStore, PendingWrites, Truncated, check_bounds};
 
 /// A log file's size.
 pub const FILE_BYTES: u64 = 16 << 20;
@@ -107,6 +107,7 @@ pub struct RaftEngineLog {
     engine: Engine<LogFiles>,
     files: Arc<LogFiles>,
     cache: Mutex<EntryCache>,
+    pending: Arc<PendingWrites>,
 }
 
 impl fmt::Debug for RaftEngineLog {
@@ -156,7 +157,7 @@ impl RaftEngineLog {
         };
         let engine = Engine::open_with_file_system(config, files.clone()).map_err(failed)?;
         let id = OPENED.fetch_add(1, Ordering::Relaxed) + 1;
-        let log = Self { id, engine, files, cache: Mutex::default() };
+        let log = Self { id, engine, files, cache: Mutex::default(), pending: Arc::default() };
         let mut leftovers = log.leftovers()?;
         if begun {
             // What a killed process wrote may be in the system's memory alone, and from now on it
@@ -238,7 +239,13 @@ impl RaftEngineLog {
         let (group, key) = SYNCED;
         out.put(group, key.to_vec(), self.files.synced().encode().to_vec()).map_err(failed)?;
         // A failed sync does not come here: it ends the process (`files`).
-        match catch_unwind(AssertUnwindSafe(|| self.engine.write(out, sync))) {
+        let bytes = out.approximate_size() as u64;
+        let write = AssertUnwindSafe(|| self.engine.write(out, sync));
+        let written = self.pending.during(bytes, || catch_unwind(write));
+        if sync {
+            self.pending.note_progress();
+        }
+        match written {
             Ok(written) => written.map(drop).map_err(failed),
             Err(_) => Err(LogError::Failed("a write panicked".to_owned())),
         }
@@ -392,6 +399,10 @@ impl LogStore for RaftEngineLog {
 
     fn append_unsynced(&self, batch: &mut LogBatch) -> Result<(), LogError> {
         self.write(batch, false)
+    }
+
+    fn pending_writes(&self) -> Arc<PendingWrites> {
+        self.pending.clone()
     }
 
     fn entries(

@@ -122,6 +122,8 @@ pub const BUSY_ENTRIES: u64 = 1_000;
 pub const RANGES_AT_ONCE: usize = 256;
 /// How often the disk is polled.
 pub const DISK_EVERY: Duration = Duration::from_secs(1);
+/// A node ends when its disk has hung for this long. Linux retries a command after 30 s.
+pub const DISK_LOST_AFTER: Duration = Duration::from_secs(60);
 /// The timeout of one maintenance step.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node tries to join before it reports that no seed responds.
@@ -313,6 +315,8 @@ pub struct NodeConfig {
     pub reserve: Reserve,
     /// The free space of a storage that is no folder; `None`: it never runs out.
     pub free_space: Option<Arc<dyn FreeSpace>>,
+    /// Ends the node when its disk is lost (rule S11); `None`: the node waits for the disk.
+    pub on_lost_disk: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Threads of the replication driver.
     pub workers: usize,
     /// For election timeouts and the cluster id; `None`: from the system.
@@ -359,6 +363,7 @@ impl NodeConfig {
             postpones_load_splits: true,
             reserve: Reserve::Default,
             free_space: None,
+            on_lost_disk: None,
             workers: crate::raft::config::workers_default(),
             seed: None,
             cache: None,

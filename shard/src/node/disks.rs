@@ -19,6 +19,9 @@ impl Node {
 
     /// Checks the disk and logs a change. `was_full` is the result of the previous call.
     pub(super) async fn check_disk(&self, was_full: bool) -> bool {
+        if self.log.hangs() {
+            std::future::pending::<()>().await;
+        }
         self.ranges.release_charges();
         let Some(disk) = self.disk.clone() else { return false };
         disk.begin_period();

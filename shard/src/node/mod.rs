@@ -58,6 +58,7 @@ mod service;
 mod succession;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -222,6 +223,7 @@ pub struct Node {
     pub(crate) raft: RaftHandle,
     pub(crate) log: Arc<dyn LogStore>,
     pub(crate) disk: Option<Arc<DiskGuard>>,
+    disk_hangs: AtomicBool,
     pub(crate) connector: Arc<NodeConnector>,
     pub(crate) events: Arc<Events>,
     pub(crate) gateway: OnceLock<Arc<dyn GatewayHook>>,
@@ -343,9 +345,12 @@ impl Node {
     }
 
     /// Whether the node must get no more leadership: it is stopping, is drained, or its disk is
-    /// full.
+    /// full or hangs.
     pub(crate) fn leaves(&self) -> bool {
-        self.leaving.load(Ordering::SeqCst) || !self.membership.takes_leads() || self.disk_is_full()
+        self.leaving.load(Ordering::SeqCst)
+            || !self.membership.takes_leads()
+            || self.disk_is_full()
+            || self.is_disk_hung()
     }
 
     /// Stops at once, as if the process were killed: nothing is flushed or handed over.

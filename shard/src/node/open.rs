@@ -217,6 +217,7 @@ impl Node {
             raft: running.handle(),
             log: opened.log,
             disk: opened.disk,
+            disk_hangs: AtomicBool::new(false),
             connector,
             events,
             gateway: OnceLock::new(),
@@ -250,6 +251,7 @@ impl Node {
             local.add(node.id(), weak);
         }
         *node.tasks.lock() = node.start_house_keeping();
+        node.tasks.lock().extend(node.start_watchdog());
         Ok(node)
     }
 

@@ -6,6 +6,7 @@
 )]
 
 use std::future::Future;
+use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -27,6 +28,34 @@ pub(super) async fn blocking<T: Send + 'static>(
         return Some(work());
     }
     tokio::task::spawn_blocking(work).await.ok()
+}
+
+/// Repeats a step until it returns `false`, with a pause before each. It runs on its own thread,
+/// or as the returned task where everything runs as tasks.
+pub(super) fn repeat(
+    as_task: bool,
+    name: &str,
+    pause: Duration,
+    mut step: impl FnMut() -> bool + Send + 'static,
+) -> Option<tokio::task::JoinHandle<()>> {
+    if as_task {
+        return Some(spawn(async move {
+            tokio::time::sleep(pause).await;
+            while step() {
+                tokio::time::sleep(pause).await;
+            }
+        }));
+    }
+    let started = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        std::thread::sleep(pause);
+        while step() {
+            std::thread::sleep(pause);
+        }
+    });
+    if let Err(error) = started {
+        tracing::error!(%error, name, "a thread could not be started");
+    }
+    None
 }
 
 /// Seeds from the system, unless one is given.

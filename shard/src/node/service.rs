@@ -540,6 +540,9 @@ impl Node {
         let used: u64 = self.ranges.engine.metrics().file_bytes.iter().sum();
         let used = used + self.log.used_bytes();
         let Storage::Folder(dir) = self.config.storage.clone() else { return (used, 0) };
+        if let Some(disk) = self.disk.as_ref().filter(|_| self.is_disk_hung()) {
+            return (used, disk.room(0).free);
+        }
         let space = runtime::blocking(self.config.workers_as_tasks, move || {
             FolderSpace::new(&dir).space().ok()
         })
@@ -589,6 +592,7 @@ impl Node {
             ("disk_used_bytes", disk_used, "All data of the node on disk.", now),
             ("disk_free_bytes", disk_free, "What is free on its disk.", now),
             ("disk_below_reserve", self.disk_is_full().into(), "1 if the disk is full.", now),
+            ("disk_hung", self.is_disk_hung().into(), "1 if the disk does not answer.", now),
             ("ranges_misplaced", misplaced, "Ranges led here that break their constraints.", now),
             ("ranges_here", self.ranges.replica_count() as u64, "Replicas here.", now),
             ("ranges_led", self.led().len() as u64, "Ranges that this node leads.", now),

@@ -124,6 +124,13 @@ async fn run_async(mut worker: Worker, mut inbox: mpsc::UnboundedReceiver<Input>
                 None => return,
             }
         }
+        if worker.node.deps.log.hangs() {
+            let now = worker.now();
+            let watched = &worker.node.busy.workers[worker.number];
+            watched.begin_pass(now);
+            watched.begin_sync(now, 0);
+            std::future::pending::<()>().await;
+        }
         let busy = worker.node.deps.log.busy_for();
         if !busy.is_zero() {
             tokio::time::sleep(busy).await;

@@ -2,7 +2,8 @@
 //! last flush and the last sync (rule X2); it can be set to strike at the n-th operation from now,
 //! in the middle of a worker's pass. The engine flushes at times by itself, and what was written to
 //! the log without a sync gets to the disk at times, both drawn from the seed. It can be slow for a
-//! while: workers wait before a pass, or time passes in the middle of a sync.
+//! while: workers wait before a pass, or time passes in the middle of a sync. It can hang for the
+//! rest of an incarnation.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use quorate_shard::engine::{
     Batch, Cf, Engine, EngineError, EngineMetrics, EngineSnapshot, ExportedFile, KeySpan,
     SafePoints,
 };
-use quorate_shard::log::{LogBatch, LogError, LogStore, Truncated};
+use quorate_shard::log::{LogBatch, LogError, LogStore, PendingWrites, Truncated};
 use quorate_shard::node::{MemoryDisk, OpenDisk};
 use raft::eraftpb::{Entry, HardState};
 use rand::rngs::StdRng;
@@ -70,6 +71,8 @@ pub struct Life {
     pub(super) space: Option<Arc<SmallDisk>>,
     disk: MemoryDisk,
     habits: Habits,
+    /// Has a write once the disk hangs.
+    pending: Arc<PendingWrites>,
     state: Mutex<LifeState>,
 }
 
@@ -111,7 +114,9 @@ impl Life {
         let (over, leave) = (CancellationToken::new(), CancellationToken::new());
         let space = habits.is_small.then(Arc::<SmallDisk>::default);
         space.iter().for_each(|space| space.compact_to(stored_bytes(&*disk.engine)));
-        Arc::new(Self { machine, over, leave, space, disk, habits, state: Mutex::new(state) })
+        let pending = Arc::default();
+        let state = Mutex::new(state);
+        Arc::new(Self { machine, over, leave, space, disk, habits, pending, state })
     }
 
     /// Keeps the node from hearing and answering its clients until a time.
@@ -186,6 +191,11 @@ impl Life {
     /// Slows the disk for the duration `lasts`: a sync takes up to `most_ms` milliseconds.
     pub fn slow_down(&self, lasts: Duration, most_ms: u64) {
         self.state.lock().slow = Slow { until: system::now() + lasts, most_ms };
+    }
+
+    /// Makes the disk hang until this incarnation ends.
+    pub fn hang(&self) {
+        std::mem::forget(self.pending.begin(0));
     }
 
     /// What the next sync takes.
@@ -471,6 +481,14 @@ impl LogStore for SimLog {
 
     fn busy_for(&self) -> Duration {
         self.life.sync_takes()
+    }
+
+    fn hangs(&self) -> bool {
+        !self.life.pending.is_empty()
+    }
+
+    fn pending_writes(&self) -> Arc<PendingWrites> {
+        self.life.pending.clone()
     }
 }
 

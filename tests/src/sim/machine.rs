@@ -288,6 +288,9 @@ impl Machine {
         if self.habits.has_locality {
             config.locality = super::regions::locality(self.number);
         }
+        let ending = life.clone();
+        let trace = self.trace.clone();
+        config.on_lost_disk = Some(Arc::new(move || ending.end(&trace, "as its disk hangs")));
         config.workers = 2;
         config.workers_as_tasks = true;
         config

@@ -89,6 +89,12 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Transfers, Audits], &[MoveLead, Weather, CrashNow]),
         ),
         plant(
+            "hang-unnoticed",
+            "S11",
+            &[Bug::HangUnnoticed],
+            Scenario::of_outages(&[Outage::HungDisk]),
+        ),
+        plant(
             "quiet-lease-unheard",
             "L6, L2",
             &[Bug::QuietLeaseUnheard, Bug::LeaderWithoutWait],

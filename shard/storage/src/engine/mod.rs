@@ -25,11 +25,13 @@ mod row_cache;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 pub use batch::{Batch, BatchOp};
 pub use block_cache::BlockCache;
 use bytes::Bytes;
 pub use mem::MemEngine;
+use quorate_log::PendingWrites;
 use quorate_proto::Timestamp;
 pub use quorate_txn::keys::KeySpan;
 pub use rocks::{RocksConfig, RocksEngine};
@@ -378,6 +380,11 @@ pub trait Engine: Send + Sync + fmt::Debug {
 
     /// The engine's metrics.
     fn metrics(&self) -> EngineMetrics;
+
+    /// The writes that wait for the disk (rule S11). An engine in memory has none.
+    fn pending_writes(&self) -> Arc<PendingWrites> {
+        Arc::default()
+    }
 }
 
 pub mod safe_points;

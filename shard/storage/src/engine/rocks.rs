@@ -23,7 +23,8 @@ use std::time::Duration;
 use std::{fmt, fs};
 
 use bytes::Bytes;
-use quorate_proto::{NEWEST_FORMAT, OLDEST_FORMAT, Timestamp};
+use quorate_log::PendingWrites;
+use quorate_proto::{NEWEST_FORMAT, OLDEST_FORMAT, Timestamp, open_files};
 use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{
@@ -31,7 +32,6 @@ use rocksdb::{
     DBCompressionType, DataBlockIndexType, FlushOptions, IngestExternalFileOptions, Options, Range,
     ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch, WriteOptions, properties,
 };
-use rustix::process::{Resource, getrlimit};
 
 use super::appends::Appends;
 use super::background::{BACKGROUND_JOBS, start_compaction_threads};
@@ -59,8 +59,6 @@ pub const SMALL_WRITE_BUFFER_BYTES: usize = 8 << 20;
 const WRITE_BUFFER_BYTES_MAX: usize = 128 << 20;
 /// All memtables of a node together take as much as so many full ones.
 const WRITE_BUFFERS: usize = 3;
-/// The least number of files that RocksDB may keep open.
-const OPEN_FILES_MIN: u64 = 512;
 /// The greatest number of open files: 1 TiB in files of [`FILE_BYTES`].
 const OPEN_FILES_MAX: u64 = 65_536;
 /// The size at which a compaction begins a new file. A small ingested file is compacted by itself,
@@ -149,6 +147,7 @@ pub struct RocksEngine {
     reads: AtomicU64,
     changes: AtomicU64,
     flushes: AtomicU64,
+    pending: Arc<PendingWrites>,
 }
 
 impl fmt::Debug for RocksEngine {
@@ -199,6 +198,7 @@ impl RocksEngine {
             reads: AtomicU64::new(0),
             changes: AtomicU64::new(0),
             flushes: AtomicU64::new(0),
+            pending: Arc::default(),
         };
         engine.check_format(fresh)?;
         Ok(engine)
@@ -264,6 +264,11 @@ impl RocksEngine {
         Ok(above)
     }
 
+    /// Runs a write of so many bytes of files, which may have to wait for a flush first.
+    fn after_flushes<T>(&self, bytes: u64, write: impl FnOnce() -> T) -> T {
+        self.pending.during(bytes + self.config.write_buffer_bytes as u64, write)
+    }
+
     /// Writes the changes of a batch in some order.
     fn write_ops<'b, I: Iterator<Item = BatchOp<'b>>>(
         &self,
@@ -296,7 +301,7 @@ impl RocksEngine {
             BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
         }));
         let _changing = self.columns.before_write(ops());
-        self.db.write_opt(out, &options).map_err(storage)?;
+        self.after_flushes(0, || self.db.write_opt(out, &options)).map_err(storage)?;
         for op in ops() {
             match op {
                 BatchOp::Put { cf: Cf::Latest, key, value } => self.rows.written(key, Some(value)),
@@ -356,11 +361,9 @@ impl RocksEngine {
     }
 }
 
-/// A quarter of the process's limit of open files; sessions need the rest. A read that has to open
-/// its file again loads all of the file's filter and index, so files should stay open.
+/// A read that has to open its file again loads its filter and index, so files should stay open.
 fn open_files_max() -> i32 {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    i32::try_from((limit / 4).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)).unwrap_or(i32::MAX)
+    i32::try_from(open_files::engine_share().min(OPEN_FILES_MAX)).unwrap_or(i32::MAX)
 }
 
 fn db_options(config: &RocksConfig) -> Options {
@@ -489,7 +492,7 @@ impl Engine for RocksEngine {
         let families = Cf::ALL.map(|cf| self.family(cf));
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.db.flush_cfs_opt(&families, &options).map_err(storage)
+        self.after_flushes(0, || self.db.flush_cfs_opt(&families, &options)).map_err(storage)
     }
 
     fn durable(&self, local_key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -529,9 +532,10 @@ impl Engine for RocksEngine {
             let mut options = IngestExternalFileOptions::default();
             // A mark found at startup repeats the ingestion, so the files must stay.
             options.set_move_files(false);
-            self.db
-                .ingest_external_file_cf_opts(self.family(*cf), &options, vec![path])
-                .map_err(storage)?;
+            let bytes = fs::metadata(path).map_or(0, |file| file.len());
+            let family = self.family(*cf);
+            let ingest = || self.db.ingest_external_file_cf_opts(family, &options, vec![path]);
+            self.after_flushes(bytes, ingest).map_err(storage)?;
         }
         self.rows.clear();
         Ok(())
@@ -543,11 +547,12 @@ impl Engine for RocksEngine {
 
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
         let path = self.next_file();
-        rocks_files::write(family_options(cf, &self.config, None), rows, &path)?;
+        let options = family_options(cf, &self.config, None);
+        self.pending.during(rows.bytes() as u64, || rocks_files::write(options, rows, &path))?;
         let span = rows.span_of_sorted().filter(|_| cf == Cf::Latest);
         let _writing = span.map(|span| self.gaps.fill_span(&span));
         let _changing = self.columns.before_file(rows);
-        self.take_file(cf, &path)?;
+        self.after_flushes(0, || self.take_file(cf, &path))?;
         let current = rows.puts().filter(|_| cf == Cf::Latest);
         current.for_each(|(key, value)| self.rows.written(key, Some(value)));
         Ok(())
@@ -559,7 +564,7 @@ impl Engine for RocksEngine {
 
     fn ingest_file(&self, span: &KeySpan, content: &[u8]) -> Result<(), EngineError> {
         let path = self.next_file();
-        rocks_files::store(content, &path)?;
+        self.pending.during(content.len() as u64, || rocks_files::store(content, &path))?;
         let snapshot = self.snapshot();
         let mut stored = snapshot.iter(Cf::Latest, &span.start, &span.end);
         stored.seek_first();
@@ -568,7 +573,7 @@ impl Engine for RocksEngine {
         drop(snapshot);
         let _writing = self.gaps.fill_span(span);
         let _changing = self.columns.before_span(span);
-        self.take_file(Cf::Latest, &path)?;
+        self.after_flushes(0, || self.take_file(Cf::Latest, &path))?;
         match replaces_rows {
             true => self.rows.clear(),
             false => self.rows.forget_absences(),
@@ -606,6 +611,10 @@ impl Engine for RocksEngine {
             self.db.compact_range_cf_opt(self.family(cf), start, end, &options);
         }
         Ok(())
+    }
+
+    fn pending_writes(&self) -> Arc<PendingWrites> {
+        self.pending.clone()
     }
 
     fn metrics(&self) -> EngineMetrics {
