@@ -187,6 +187,31 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     cluster.gateway.commit(&cluster.writer("a"), &pin, None).await.unwrap();
 }
 
+/// No range answers before all are asked, so a fence that takes them in turn has to ask again.
+#[tokio::test]
+async fn a_fence_raises_the_floors_of_many_ranges_side_by_side() {
+    let cluster = cluster(2, &[1, 2]);
+    let node = &cluster.nodes[&1];
+    [b"\x03f", b"\x03m", b"\x03t"].into_iter().for_each(|key| node.split(key));
+    cluster.nodes[&2].answers_barriers.store(false, Ordering::SeqCst);
+    let asked = Arc::new(tokio::sync::Semaphore::new(0));
+    let counted = asked.clone();
+    node.hold_answers(Box::new(move |body| {
+        let is_fence = matches!(body, Body::RaiseSafePoint(_));
+        counted.add_permits(is_fence.into());
+        is_fence
+    }));
+    let release = async {
+        asked.acquire_many(4).await.unwrap().forget();
+        node.release();
+    };
+    let change = cluster.gateway.schema.change(ddl("create table t (a int)"));
+    let (changed, ()) = tokio::join!(change, release);
+    changed.unwrap();
+    assert_eq!(node.log.lock().iter().filter(|name| **name == "admin").count(), 4);
+    assert!(fencing::fences(cluster.gateway.kv()).await.unwrap().missed.is_empty());
+}
+
 /// A node is fenced off after one change, misses the next, and then may commit again. Returns
 /// whether it is asked for the third barrier.
 async fn is_asked_after_its_absence() -> bool {

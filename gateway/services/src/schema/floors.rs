@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use quorate_kvclient::KvClient;
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::table_locks::MissedFence;
@@ -20,6 +21,8 @@ use super::fencing;
 
 /// Long enough to find the leader of a range that has one.
 const REROUTING_TIME: Duration = Duration::from_millis(500);
+/// The ranges that are fenced side by side, so that they share log writes.
+const RANGES_AT_ONCE: usize = 64;
 
 /// What a barrier or a lock keeps old transactions away from.
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +47,33 @@ fn unavailable(why: &str) -> SqlError {
         )
 }
 
+/// The end of the range that holds a key, as far as it is known here.
+async fn end_of_range(kv: &KvClient, key: &[u8]) -> Result<Bytes, SqlError> {
+    let route = kv.sender().route(key).await.map_err(|e| unavailable(&e.to_string()))?;
+    Ok(route.range.end.clone())
+}
+
+/// What is left of a span after the end of a range.
+fn rest_of(span: &MissedFence, after: &Bytes) -> Option<MissedFence> {
+    let goes_on = !after.is_empty() && (span.end.is_empty() || *after < span.end);
+    goes_on.then(|| MissedFence { start: after.clone(), ..span.clone() })
+}
+
+/// Raises the floor of the first range of a span. Returns where that range ends, and the reason if
+/// it did not answer in time.
+async fn raise_first(
+    kv: &KvClient,
+    span: &MissedFence,
+    patience: Duration,
+) -> Result<(Bytes, Option<String>), SqlError> {
+    let raise = pb::RaiseSafePointRequest { safe_point: 0, txn_floor: span.floor.0 };
+    let body = range_request::Body::RaiseSafePoint(raise);
+    let raised = kv.sender().settle(Outgoing { key: span.start.clone(), body }, patience).await;
+    let failure = raised.err().map(|why| why.to_string());
+    // The range has confirmed this route, and a later split gives both halves the floor.
+    Ok((end_of_range(kv, &span.start).await?, failure))
+}
+
 /// Raises the floor of each range of a span. Returns the parts whose ranges did not answer in time,
 /// each with the reason.
 ///
@@ -51,31 +81,37 @@ fn unavailable(why: &str) -> SqlError {
 /// A range cannot be located.
 pub(super) async fn raise(
     kv: &KvClient,
-    MissedFence { start, end, floor }: &MissedFence,
+    span: &MissedFence,
     mut patience: Duration,
 ) -> Result<Vec<(MissedFence, String)>, SqlError> {
-    let mut key = start.clone();
+    let mut left = vec![span.clone()];
     let mut missed = Vec::new();
-    loop {
-        let raise = pb::RaiseSafePointRequest { safe_point: 0, txn_floor: floor.0 };
-        let body = range_request::Body::RaiseSafePoint(raise);
-        let raised = kv.sender().settle(Outgoing { key: key.clone(), body }, patience).await;
-        // The range has confirmed this route, and a later split gives both halves the floor.
-        let route = kv.sender().route(&key).await.map_err(|e| unavailable(&e.to_string()))?;
-        let next = route.range.end.clone();
-        if let Err(why) = raised {
-            missed.push((
-                MissedFence { start: key, end: next.clone(), floor: *floor },
-                why.to_string(),
-            ));
-            // The election of the others has had its time too.
-            patience = REROUTING_TIME;
+    while !left.is_empty() {
+        // The known routes only divide the work. What a range does not confirm is left for later.
+        let mut parts = Vec::new();
+        while parts.len() < RANGES_AT_ONCE
+            && let Some(mut part) = left.pop()
+        {
+            let end = end_of_range(kv, &part.start).await?;
+            if let Some(rest) = rest_of(&part, &end) {
+                left.push(rest);
+                part.end = end;
+            }
+            parts.push(part);
         }
-        if next.is_empty() || !end.is_empty() && next >= *end {
-            return Ok(missed);
+        let raising = join_all(parts.iter().map(|part| raise_first(kv, part, patience)));
+        let outcomes = raising.await;
+        for (part, outcome) in parts.into_iter().zip(outcomes) {
+            let (end, failure) = outcome?;
+            left.extend(rest_of(&part, &end));
+            if let Some(why) = failure {
+                missed.push((MissedFence { end, ..part }, why));
+                // The election of the others has had its time too.
+                patience = REROUTING_TIME;
+            }
         }
-        key = next;
     }
+    Ok(missed)
 }
 
 /// Fences a span that was missed.
