@@ -259,6 +259,8 @@ pub enum Bug {
     ExpiryUnchecked,
     /// N3: a range takes writes before it has risen to a format that serves.
     WrittenBeforeRise,
+    /// N12: a gateway that stops fences itself off while a commit of its own may be admitted.
+    FencedBeforeSettled,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.
