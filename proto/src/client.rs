@@ -3,105 +3,56 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use futures::future::{BoxFuture, Shared};
-use futures::{FutureExt as _, StreamExt};
+use futures::StreamExt;
 use hyper::rt::Executor as _;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 
+pub use crate::caller::Lane;
+use crate::caller::{Caller, Connection, Dialer, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
 use crate::error::CallError;
 use crate::one_task::OneTask;
 use crate::pb::node_client::NodeClient;
-use crate::service::NodeService;
+use crate::service::FRAME_BYTES_ENOUGH;
 use crate::{NodeId, pb, tls};
 
-/// How long a connection attempt may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval and the timeout of keepalive pings. A frozen or partitioned peer does not break the
-/// connection by itself.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same on a connection where the answer to a ping waits behind rows.
+/// The timeout of keepalive pings on a connection where the answer to a ping waits behind rows.
 const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The unread bytes of one stream of rows.
 const BULK_STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// The unread bytes of calls or Raft entries. They allow 100 MB/s at a round trip of 150 ms.
 pub const WINDOW_BYTES: u32 = 16 << 20;
-/// Added to a call's own timeout for the way there and back.
-const TRAVEL_ALLOWANCE: Duration = Duration::from_millis(500);
-/// For calls that name no timeout.
-const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 /// Calls waiting to be written; more make callers wait.
 const QUEUE_LEN: usize = 1024;
 /// Calls that travel in one frame at most.
 const CALLS_PER_FRAME_MAX: usize = 128;
 /// Largest message taken from or sent to a peer.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Nothing is added to a frame of this size, so that one more call or reply of the largest size
-/// cannot exceed the message limit.
-pub(crate) const FRAME_BYTES_ENOUGH: usize = 8 << 20;
 
-/// Which of the two connections to a node something takes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Lane {
-    /// For whatever may be large.
-    Data,
-    /// For heartbeats and keepalives, which are small and must not be late.
-    Control,
+/// A node reached over the network.
+pub type RemoteNode = Caller<GrpcDialer>;
+
+/// Opens streams of calls to one `host:port`.
+pub struct GrpcDialer {
+    addr: String,
 }
 
-impl Lane {
-    /// The lane of a call.
-    pub fn of(call: &pb::Call) -> Self {
-        use pb::node_request::Body;
-        let is_keepalive = match call.node.as_ref().and_then(|request| request.body.as_ref()) {
-            Some(body) => {
-                matches!(body, Body::Ping(_) | Body::KeepLocks(_) | Body::AdvisoryLocks(_))
-            }
-            None => !call.requests.is_empty(),
-        };
-        let is_heartbeat = |request: &pb::RangeRequest| {
-            matches!(request.body, Some(pb::range_request::Body::Heartbeat(_)))
-        };
-        if is_keepalive && call.requests.iter().all(is_heartbeat) {
-            Self::Control
-        } else {
-            Self::Data
-        }
-    }
-}
-
-type Waiters = Arc<parking::Waiters>;
-/// An attempt to connect, and then its outcome.
-type Attempt = Shared<BoxFuture<'static, Result<Link, CallError>>>;
-
-/// A node reached over the network. Connects on first use and again after a break.
+/// One stream of calls.
 ///
 /// # Invariants
-/// * A tag belongs to one call of one connection: an answer never reaches another call.
+/// * A tag belongs to one call: an answer never reaches another call.
 /// * Every waiter is answered: by its reply, or by `Broken` when the connection ends.
-/// * The calls that find no connection share one attempt, and wait for it within their timeouts.
-pub struct RemoteNode {
+pub struct GrpcConnection {
     addr: String,
-    /// The node that must answer at the address; 0 if any may.
-    expected: u64,
-    /// By [`Lane`].
-    links: [Mutex<Option<Attempt>>; 2],
-    next_tag: AtomicU64,
-}
-
-#[derive(Clone)]
-struct Link {
     queue: mpsc::Sender<pb::TaggedCall>,
-    waiters: Waiters,
+    waiters: Arc<parking::Waiters>,
+    next_tag: AtomicU64,
 }
 
 mod parking {
@@ -112,6 +63,15 @@ mod parking {
 
     #[derive(Default)]
     pub struct Waiters(Mutex<Option<HashMap<u64, oneshot::Sender<pb::Reply>>>>);
+
+    /// The entry of a call, which is removed when its caller leaves.
+    pub struct Place<'a>(&'a Waiters, u64);
+
+    impl Drop for Place<'_> {
+        fn drop(&mut self) {
+            self.0.with(|map| map.as_mut().and_then(|map| map.remove(&self.1)));
+        }
+    }
 
     impl Waiters {
         pub fn open() -> Self {
@@ -126,10 +86,10 @@ mod parking {
         }
 
         /// `None` once the connection has ended.
-        pub fn add(&self, tag: u64) -> Option<oneshot::Receiver<pb::Reply>> {
+        pub fn add(&self, tag: u64) -> Option<(Place<'_>, oneshot::Receiver<pb::Reply>)> {
             let (tx, rx) = oneshot::channel();
             self.with(|map| map.as_mut().map(|map| map.insert(tag, tx)))?;
-            Some(rx)
+            Some((Place(self, tag), rx))
         }
 
         pub fn answer(&self, tag: u64, reply: pb::Reply) {
@@ -137,10 +97,6 @@ mod parking {
                 // The caller may have given up; the reply is then dropped.
                 let _ = waiter.send(reply);
             }
-        }
-
-        pub fn forget(&self, tag: u64) {
-            self.with(|map| map.as_mut().and_then(|map| map.remove(&tag)));
         }
 
         /// Ends the connection: dropping the senders wakes every waiter.
@@ -163,22 +119,8 @@ impl RemoteNode {
     /// Like [`Self::new`], for one node. If another answers, the call fails, and the next one
     /// resolves the name again.
     pub fn of(node: NodeId, addr: impl Into<String>) -> Self {
-        let links = Default::default();
-        Self { addr: addr.into(), expected: node.0, links, next_tag: AtomicU64::new(1) }
-    }
-
-    /// Gives up a connection on which the wrong node has answered. Only a refusal proves that the
-    /// call had no effect.
-    fn leave(&self, lane: Lane, link: &Link, reply: &pb::Reply) -> CallError {
-        self.slot(lane).take_if(|attempt| {
-            let Some(Ok(current)) = attempt.peek() else { return false };
-            Arc::ptr_eq(&current.waiters, &link.waiters)
-        });
-        let node = self.addr.clone();
-        match reply.error {
-            Some(_) => CallError::Gone { node, why: String::from("another node is there") },
-            None => CallError::Broken { node },
-        }
+        let addr = addr.into();
+        Self::with(GrpcDialer { addr: addr.clone() }, node, addr)
     }
 
     /// A tonic channel to `host:port`, connected.
@@ -199,7 +141,6 @@ impl RemoteNode {
         let endpoint = Endpoint::from_shared(format!("http://{addr}"))
             .map_err(|e| CallError::Unreachable { node: to.clone(), why: e.to_string() })?;
         Ok(endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(BULK_KEEP_ALIVE_TIMEOUT)
             .initial_stream_window_size(BULK_STREAM_WINDOW_BYTES)
@@ -213,7 +154,6 @@ impl RemoteNode {
         Endpoint::from_shared(format!("http://{addr}"))
             .map_err(|e| unreachable(e.to_string()))?
             .executor(task)
-            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
@@ -230,46 +170,28 @@ impl RemoteNode {
                 }
             })
     }
+}
 
-    fn slot(&self, lane: Lane) -> MutexGuard<'_, Option<Attempt>> {
-        self.links[lane as usize].lock().unwrap_or_else(PoisonError::into_inner)
-    }
+impl Dialer for GrpcDialer {
+    type Connection = GrpcConnection;
 
-    /// The open connection, or else the attempt that is under way, or else a new one.
-    fn link(&self, lane: Lane) -> Attempt {
-        let mut slot = self.slot(lane);
-        // An attempt has no outcome until somebody polls it, and all its callers may have left.
-        slot.take_if(|attempt| match attempt.clone().now_or_never() {
-            Some(Ok(link)) => link.waiters.closed(),
-            Some(Err(_)) => true,
-            None => false,
-        });
-        slot.get_or_insert_with(|| self.attempt()).clone()
-    }
-
-    /// Connects in the connection's task, so that the attempt outlasts an impatient caller.
-    fn attempt(&self) -> Attempt {
-        let (sender, outcome) = oneshot::channel();
+    async fn dial(&self, _: Lane) -> Result<GrpcConnection, CallError> {
         let task = OneTask::start();
-        let addr = self.addr.clone();
-        task.clone().execute(Box::pin(async move {
-            let channel = Self::connect_in(&addr, task.clone()).await;
-            // The node may have been dropped, which closes the connection again.
-            let _ = sender.send(channel.map(|channel| Self::open(channel, &task)));
-        }));
-        let node = self.addr.clone();
-        let stopped = || CallError::Unreachable { node, why: String::from("this process stops") };
-        outcome.map(|outcome| outcome.unwrap_or_else(|_| Err(stopped()))).boxed().shared()
+        let channel = RemoteNode::connect_in(&self.addr, task.clone()).await?;
+        Ok(GrpcConnection::open(self.addr.clone(), channel, &task))
     }
+}
 
+impl GrpcConnection {
     /// The task that reads the socket also decodes the replies, and wakes their callers.
-    fn open(channel: Channel, task: &OneTask) -> Link {
+    fn open(addr: String, channel: Channel, task: &OneTask) -> Self {
         let mut client = NodeClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let (queue, calls) = mpsc::channel(QUEUE_LEN);
-        let waiters: Waiters = Arc::new(parking::Waiters::open());
-        let link = Link { queue, waiters: waiters.clone() };
+        let waiters = Arc::new(parking::Waiters::open());
+        let connection =
+            Self { addr, queue, waiters: waiters.clone(), next_tag: AtomicU64::new(1) };
         let frames = tokio_stream_of_frames(calls);
         task.execute(Box::pin(async move {
             if let Ok(replies) = client.calls(frames).await {
@@ -284,7 +206,24 @@ impl RemoteNode {
             }
             waiters.close();
         }));
-        link
+        connection
+    }
+}
+
+impl Connection for GrpcConnection {
+    async fn exchange(&self, call: pb::Call) -> Result<pb::Reply, CallError> {
+        let ended = || CallError::Unreachable {
+            node: self.addr.clone(),
+            why: String::from("the connection has just ended"),
+        };
+        let tag = self.next_tag.fetch_add(1, Ordering::Relaxed);
+        let (_place, answer) = self.waiters.add(tag).ok_or_else(ended)?;
+        self.queue.send(pb::TaggedCall { tag, call: Some(call) }).await.map_err(|_| ended())?;
+        answer.await.map_err(|_| CallError::Broken { node: self.addr.clone() })
+    }
+
+    fn is_closed(&self) -> bool {
+        self.waiters.closed()
     }
 }
 
@@ -315,52 +254,14 @@ fn tokio_stream_of_frames(
     })
 }
 
-#[async_trait]
-impl NodeService for RemoteNode {
-    async fn call(&self, call: pb::Call) -> Result<pb::Reply, CallError> {
-        let timeout = match call.timeout_ms {
-            0 => CALL_TIMEOUT_DEFAULT,
-            ms => Duration::from_millis(u64::from(ms)) + TRAVEL_ALLOWANCE,
-        };
-        let lane = Lane::of(&call);
-        let deadline = Instant::now() + timeout;
-        let unreachable =
-            |why: &str| CallError::Unreachable { node: self.addr.clone(), why: String::from(why) };
-        let link = timeout_at(deadline, self.link(lane))
-            .await
-            .map_err(|_| unreachable("it has not accepted a connection in time"))??;
-        let tag = self.next_tag.fetch_add(1, Ordering::Relaxed);
-        let ended = || unreachable("the connection has just ended");
-        let answer = link.waiters.add(tag).ok_or_else(ended)?;
-        let tagged =
-            pb::TaggedCall { tag, call: Some(pb::Call { to_node: self.expected, ..call }) };
-        // The timeout covers the queue too, which does not drain while the peer is stalled.
-        let answered = async {
-            link.queue.send(tagged).await.map_err(|_| ended())?;
-            answer.await.map_err(|_| CallError::Broken { node: self.addr.clone() })
-        };
-        match timeout_at(deadline, answered).await {
-            Ok(Ok(reply)) if ![0, reply.node_id].contains(&self.expected) => {
-                Err(self.leave(lane, &link, &reply))
-            }
-            Ok(outcome) => outcome,
-            Err(_) => {
-                link.waiters.forget(tag);
-                Err(CallError::TimedOut {
-                    node: self.addr.clone(),
-                    timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
-                })
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use futures::future::join_all;
     use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
     use super::*;
+    use crate::NodeService as _;
 
     /// A listener whose queue is full, so that the system drops further attempts like a lost
     /// machine. Accepting the connection that fills it ends that.

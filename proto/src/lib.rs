@@ -8,18 +8,21 @@
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
+//! * [`caller`]: its connections and deadlines. `names`: its addresses.
 //! * [`programs`]: how a shard runs the scan programs of a SQL engine.
 //! * [`tls`]: certificates, and encrypted connections. [`saslprep`]: how passwords are normalized.
 //! * [`open_files`]: who may keep a file open. [`threads`]: calls that wait for a disk.
 //! * [`trace`]: spans that continue across nodes.
 //! * [`error`]: what can go wrong on the way, sorted by what the caller must do.
 
+pub mod caller;
 pub mod client;
 pub mod error;
 pub mod features;
 pub mod health;
 pub mod ids;
 pub mod locality;
+mod names;
 mod one_task;
 pub mod open_files;
 pub mod placement;

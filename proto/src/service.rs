@@ -9,7 +9,6 @@ use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
-use crate::client::FRAME_BYTES_ENOUGH;
 use crate::error::CallError;
 use crate::{Timestamp, TxnId, pb};
 
@@ -64,6 +63,9 @@ pub struct CallServer {
     status_only: bool,
 }
 
+/// Nothing is added to a frame of this size, so that one more call or reply of the largest size
+/// cannot exceed the message limit.
+pub(crate) const FRAME_BYTES_ENOUGH: usize = 8 << 20;
 /// Replies that travel in one frame at most.
 const REPLIES_PER_FRAME_MAX: usize = 128;
 /// Calls of one stream that are worked on at a time; more wait in the connection's window.

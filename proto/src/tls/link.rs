@@ -1,6 +1,7 @@
 //! A connection, encrypted or not.
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use super::certs::{Certs, POSTGRES_ALPN};
 use super::failures;
 use super::x509::{Certificate, Identity};
+use crate::caller::CONNECT_TIMEOUT;
+use crate::names::{self, Addresses};
 
 /// The first byte of an encrypted connection.
 const HANDSHAKE: u8 = 0x16;
@@ -140,7 +143,23 @@ async fn accept(
 /// # Errors
 /// The node does not respond, or fails verification.
 pub async fn to_node(addr: &str, certs: Option<&Arc<Certs>>) -> io::Result<Link> {
-    let socket = connect(addr).await?;
+    let Addresses { all, are_old } = names::resolve(addr).await?;
+    match tokio::time::timeout(CONNECT_TIMEOUT, to_addresses(addr, &all, certs)).await {
+        // A refusal at an old address does not show that the node's process has ended.
+        Ok(Err(error)) if are_old => {
+            Err(io::Error::other(format!("its name is not resolved; at its last address: {error}")))
+        }
+        Ok(outcome) => outcome,
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the attempt to connect timed out")),
+    }
+}
+
+async fn to_addresses(
+    addr: &str,
+    addresses: &[SocketAddr],
+    certs: Option<&Arc<Certs>>,
+) -> io::Result<Link> {
+    let socket = connect(addresses).await?;
     let Some(certs) = certs else { return Ok(Link::Plain(socket)) };
     let error = match encrypt(socket, addr, certs).await {
         Ok(link) => return Ok(link),
@@ -152,11 +171,11 @@ pub async fn to_node(addr: &str, certs: Option<&Arc<Certs>>) -> io::Result<Link>
     if is_rejected || !certs.is_open() {
         failures::log(&format!("the node at {addr}"), &error);
     }
-    if certs.is_open() { Ok(Link::Plain(connect(addr).await?)) } else { Err(error) }
+    if certs.is_open() { Ok(Link::Plain(connect(addresses).await?)) } else { Err(error) }
 }
 
-async fn connect(addr: &str) -> io::Result<TcpStream> {
-    let socket = TcpStream::connect(addr).await?;
+async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect(addresses).await?;
     socket.set_nodelay(true)?;
     keep_alive(&socket)?;
     Ok(socket)
