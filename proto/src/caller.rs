@@ -41,6 +41,7 @@ impl Lane {
     pub fn of(call: &pb::Call) -> Self {
         use pb::node_request::Body;
         let is_keepalive = match call.node.as_ref().and_then(|request| request.body.as_ref()) {
+            Some(Body::Relay(relayed)) => relayed.is_keepalive,
             Some(body) => {
                 matches!(body, Body::Ping(_) | Body::KeepLocks(_) | Body::AdvisoryLocks(_))
             }

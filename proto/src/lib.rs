@@ -8,7 +8,7 @@
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
-//! * [`caller`]: its connections and deadlines. `names`: its addresses.
+//! * [`caller`]: its connections and deadlines. `names`: its addresses. [`relay`]: its detours.
 //! * [`programs`]: how a shard runs the scan programs of a SQL engine.
 //! * [`tls`]: certificates, and encrypted connections. [`saslprep`]: how passwords are normalized.
 //! * [`open_files`]: who may keep a file open. [`threads`]: calls that wait for a disk.
@@ -27,6 +27,7 @@ mod one_task;
 pub mod open_files;
 pub mod placement;
 pub mod programs;
+pub mod relay;
 pub mod saslprep;
 pub mod service;
 pub mod threads;

@@ -147,6 +147,18 @@ impl CallServer {
     }
 }
 
+impl pb::Reply {
+    /// The refusal of the whole call, if it means that the node is gone: it cannot serve, or a
+    /// process of another cluster has its address. Other nodes must be asked then.
+    pub fn absence(&self, cluster_id: &[u8]) -> Option<&pb::RangeError> {
+        self.error.as_ref().filter(|refusal| match &refusal.kind {
+            Some(pb::range_error::Kind::Unavailable(_)) => true,
+            Some(pb::range_error::Kind::WrongCluster(other)) => other.cluster_id[..] != *cluster_id,
+            _ => false,
+        })
+    }
+}
+
 /// How to reach nodes: in the same process, or by the addresses learnt so far.
 pub trait Connector: Send + Sync + 'static {
     /// The node, or `None` while its address is not known.
@@ -167,6 +179,12 @@ pub trait Connector: Send + Sync + 'static {
 
     /// Whether a node has not answered the last ping of the node in this process.
     fn has_missed_ping(&self, _node: crate::NodeId) -> bool {
+        false
+    }
+
+    /// Whether the cluster counts a node as down: no node of a majority reaches it (rule N10).
+    /// Its process may still run, so this permits nothing that needs a fence (rule N5).
+    fn is_down(&self, _node: crate::NodeId) -> bool {
         false
     }
 

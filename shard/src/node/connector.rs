@@ -1,13 +1,15 @@
 //! Reaching other nodes: the address book with its connections, and nodes of the same process
 //! ([`Fabric`]: directly, or as a simulator lets them).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, RwLock};
+use quorate_proto::relay::Relayed;
 use quorate_proto::{Connector, NodeId, NodeService, RemoteNode, pb};
 
+use super::reach::Reach;
 use crate::transport::local::Router;
 use crate::transport::{RaftTransport, Resolver};
 
@@ -87,8 +89,8 @@ pub struct NodeConnector {
     book: RwLock<BTreeMap<NodeId, pb::NodeInfo>>,
     unsaved: AtomicBool,
     remotes: Mutex<HashMap<NodeId, (String, Arc<RemoteNode>)>>,
-    /// The nodes that have not answered their last ping.
-    silent: RwLock<BTreeSet<NodeId>>,
+    /// What the pings have shown.
+    pub(super) reach: RwLock<Reach>,
     /// The node's folder has a format that serves.
     are_ranges_open: AtomicBool,
 }
@@ -103,7 +105,7 @@ impl NodeConnector {
             book: RwLock::default(),
             unsaved: AtomicBool::new(false),
             remotes: Mutex::default(),
-            silent: RwLock::default(),
+            reach: RwLock::default(),
             are_ranges_open: AtomicBool::new(false),
         })
     }
@@ -154,26 +156,8 @@ impl NodeConnector {
         self.adopt(&unknown);
     }
 
-    /// Records the outcome of a ping.
-    pub(super) fn note_ping(&self, node: NodeId, is_answered: bool) {
-        match is_answered {
-            true => self.silent.write().remove(&node),
-            false => self.silent.write().insert(node),
-        };
-    }
-
-    /// The book, if anything in it is newer than at the last call.
-    pub(super) fn take_unsaved(&self) -> Option<Vec<pb::NodeInfo>> {
-        self.unsaved.swap(false, Ordering::SeqCst).then(|| self.book())
-    }
-}
-
-impl Connector for NodeConnector {
-    fn this_node(&self) -> Option<NodeId> {
-        Some(self.own_id)
-    }
-
-    fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
+    /// A node over the link to it, even if that is broken.
+    pub(super) fn direct(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
         if node == self.own_id {
             return self.this_node.get()?.upgrade();
         }
@@ -190,6 +174,25 @@ impl Connector for NodeConnector {
         let remote = Arc::new(RemoteNode::of(node, addr.clone()));
         remotes.insert(node, (addr, remote.clone()));
         Some(remote)
+    }
+
+    /// The book, if anything in it is newer than at the last call.
+    pub(super) fn take_unsaved(&self) -> Option<Vec<pb::NodeInfo>> {
+        self.unsaved.swap(false, Ordering::SeqCst).then(|| self.book())
+    }
+}
+
+impl Connector for NodeConnector {
+    fn this_node(&self) -> Option<NodeId> {
+        Some(self.own_id)
+    }
+
+    fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
+        let relay = self.reach.read().relay_to(node);
+        match relay.and_then(|relay| self.direct(relay)) {
+            Some(via) => Some(Arc::new(Relayed { to: node, via })),
+            None => self.direct(node),
+        }
     }
 
     fn nodes(&self) -> Vec<NodeId> {
@@ -209,7 +212,14 @@ impl Connector for NodeConnector {
     }
 
     fn has_missed_ping(&self, node: NodeId) -> bool {
-        self.silent.read().contains(&node)
+        self.reach.read().has_missed_ping(node)
+    }
+
+    fn is_down(&self, node: NodeId) -> bool {
+        self.has_missed_ping(node) && {
+            let nodes = self.nodes();
+            self.reach.read().is_down(node, &nodes)
+        }
     }
 
     fn are_ranges_open(&self) -> bool {

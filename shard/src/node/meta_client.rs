@@ -111,7 +111,7 @@ impl Node {
         }
         let mut last = errors::unavailable("the leader of the meta range was not found");
         let mut asked = vec![self.id()];
-        let mut others = self.connector.nodes().into_iter();
+        let mut others = self.others_not_down().into_iter();
         loop {
             let hint = self.meta_leader_hint().filter(|node| !asked.contains(node));
             let Some(node) = hint.or_else(|| others.find(|node| !asked.contains(node))) else {
@@ -144,14 +144,20 @@ impl Node {
         request: Ask,
         deadline: Instant,
     ) -> Result<Answer, pb::RangeError> {
-        let mut last = errors::unavailable("no other node is known");
-        for node in self.connector.nodes().into_iter().filter(|node| *node != self.id()) {
+        let mut last = errors::unavailable("no other node answers");
+        for node in self.others_not_down() {
             match self.forward(node, request.clone(), deadline).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => last = error,
             }
         }
         Err(last)
+    }
+
+    fn others_not_down(&self) -> Vec<NodeId> {
+        let mut nodes = self.connector.nodes();
+        nodes.retain(|node| *node != self.id() && !self.connector.is_down(*node));
+        nodes
     }
 
     async fn forward(
@@ -321,6 +327,7 @@ impl Node {
             | Ask::Checksums(_)
             | Ask::Recovery(_)
             | Ask::Init(_)
+            | Ask::Relay(_)
             | Ask::ListLocks(_)
             | Ask::AdvisoryLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),

@@ -47,6 +47,7 @@ mod open_error;
 mod outages;
 mod pinger;
 mod placement;
+mod reach;
 mod readiness;
 mod recovery;
 mod rejoin;

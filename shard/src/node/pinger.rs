@@ -17,6 +17,14 @@ use super::open::seed_nodes;
 use super::{Node, Start};
 use crate::transport::Resolver as _;
 
+/// The pings that a peer has missed, unless it refuses this node or its release does not say.
+fn missed_in(reply: &pb::Reply) -> Option<pb::MissedPings> {
+    match reply.node.as_ref()?.body.as_ref()? {
+        Answer::Ping(answer) if reply.error.is_none() => answer.missed.clone(),
+        _ => None,
+    }
+}
+
 impl Node {
     pub(super) async fn ping_on(&self) {
         loop {
@@ -44,6 +52,7 @@ impl Node {
     async fn ping_all(&self) {
         let others = self.connector.nodes().into_iter().filter(|node| *node != self.id());
         let others: Vec<NodeId> = others.collect();
+        self.connector.reach.write().keep_only(&others);
         // Each reply is processed on arrival, so the slowest node delays no other.
         join_all(others.iter().map(async |node| {
             if let Some((seen, known)) = self.ping(*node).await {
@@ -124,9 +133,35 @@ impl Node {
         let request =
             Ask::Ping(pb::PingRequest { node: Some(self.info()), lives: Some(reported.clone()) });
         let sent = clock.monotonic();
-        let reply = self.call_node(node, Some(request), PING_TIMEOUT).await;
-        self.connector.note_ping(node, reply.is_ok());
-        let reply = reply.ok()?;
+        let call = self.call_of(Some(request), PING_TIMEOUT);
+        // A relayed ping would not show when the link is back.
+        let reply = match self.connector.direct(node) {
+            Some(service) => tokio::time::timeout(PING_TIMEOUT, service.call(call)).await.ok(),
+            None => None,
+        };
+        let reply = reply.and_then(Result::ok);
+        let reply = reply.filter(|reply| reply.absence(&self.identity.cluster_id).is_none());
+        let missed = reply.as_ref().map(missed_in);
+        let answer = reply.and_then(|reply| self.read_ping_reply(node, reply, &reported, sent));
+        // Rule T3: calls treat a node with a wrong clock as silent.
+        let is_off = answer.as_ref().is_some_and(|(seen, _)| seen.refused)
+            && clock.standing() == Standing::Agrees;
+        let may_be_late = self.raft.is_any_node_busy();
+        match missed.filter(|_| !is_off) {
+            Some(missed) => self.connector.reach.write().note_answer(node, missed),
+            None => self.connector.reach.write().note_miss(node, may_be_late),
+        }
+        answer
+    }
+
+    fn read_ping_reply(
+        &self,
+        node: NodeId,
+        reply: pb::Reply,
+        reported: &pb::FolderLives,
+        sent: Duration,
+    ) -> Option<(Seen, Vec<pb::NodeInfo>)> {
+        let clock = &self.ranges.clock;
         if reply.node_id != node.0 {
             // Another node has taken the address, so the reply does not count.
             tracing::debug!(%node, found = reply.node_id, "another node answers at its address");
@@ -148,7 +183,7 @@ impl Node {
             return None;
         }
         if !refused {
-            self.handle_rejoin_reply(node, &reported, answer.refusal.as_ref());
+            self.handle_rejoin_reply(node, reported, answer.refusal.as_ref());
         }
         let offset = Offset::measured(Timestamp(answer.physical), local, at.saturating_sub(sent));
         let oldest_read = Some(Timestamp(answer.oldest_read)).filter(|oldest| !oldest.is_zero());
@@ -260,8 +295,10 @@ impl Node {
         let clock = &self.ranges.clock;
         let does_not_lead = !clock.standing().leads() || self.leaves();
         let oldest_read = self.gateway.get().and_then(|gateway| gateway.oldest_read());
+        let missed = Some(self.connector.reach.read().missed());
         Answer::Ping(pb::PingResponse {
             nodes,
+            missed,
             physical: clock.physical().0,
             does_not_lead,
             oldest_read: oldest_read.unwrap_or_default().0,

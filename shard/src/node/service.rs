@@ -334,9 +334,16 @@ impl Node {
                     None => None,
                 };
                 if refusal.is_none() {
+                    if let Some(asking) = &request.node {
+                        self.connector.reach.write().note_ping_from(NodeId(asking.node_id));
+                    }
                     self.learn(request.node.as_slice()).await;
                 }
                 Ok(self.ping_answer(self.connector.book(), refusal))
+            }
+            Some(Ask::Relay(request)) => {
+                let to = self.connector.direct(NodeId(request.to_node));
+                Ok(Answer::Relay(quorate_proto::relay::pass_on(request, to).await))
             }
             Some(Ask::Init(_)) => Err(errors::unavailable("the node has a cluster already")),
             None => Err(errors::invalid("a request this release does not know")),

@@ -16,7 +16,7 @@ use bytes::Bytes;
 pub use client::{Names, cluster, cluster_of, node_clock};
 pub use clock::TestClock;
 use parking_lot::Mutex;
-use quorate_proto::pb::node_request::Body::{Checksums, Init, Recovery};
+use quorate_proto::pb::node_request::Body::{Checksums, Init, Recovery, Relay};
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::pb::{self, node_request, node_response, range_error, range_request};
 use quorate_proto::{CallError, Connector, NodeId, NodeService, Timestamp};
@@ -360,7 +360,7 @@ impl FakeNode {
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }
-            Checksums(_) | Recovery(_) | Init(_) => {
+            Checksums(_) | Recovery(_) | Init(_) | Relay(_) => {
                 node_response::Body::Checksums(Default::default())
             }
             node_request::Body::Statement(_) => {
