@@ -11,7 +11,7 @@
 //!
 //! Because of step 2, a notification sent after another transaction's commit was acknowledged is
 //! read after that transaction's notifications, so listeners receive them in commit order. Only a
-//! node that does not answer within `NOTIFY_TIMEOUT` may see another order.
+//! node that is down, or does not answer within `NOTIFY_TIMEOUT`, may see another order.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -443,7 +443,7 @@ impl Notifications {
         let sender = self.kv.sender();
         let asked = sender.connector().nodes().into_iter().map(|node| {
             let body = node_request::Body::Barrier(request.clone());
-            sender.call(node, Vec::new(), Some(body), NOTIFY_TIMEOUT)
+            sender.ask_unless_down(node, body, NOTIFY_TIMEOUT)
         });
         join_all(asked).await;
         let before = self.kv.clock().physical().bound_before(NOTIFICATION_TTL);

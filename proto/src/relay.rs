@@ -1,4 +1,4 @@
-//! Calls that go through a third node, because the link between two nodes is broken (rule N10).
+//! Calls that go through a third node, because the link between two nodes is broken (rule L10).
 //!
 //! The third node passes the call and its reply on unchanged, so both ends make their usual checks
 //! of each other's cluster, release and clock.

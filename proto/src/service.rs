@@ -182,7 +182,7 @@ pub trait Connector: Send + Sync + 'static {
         false
     }
 
-    /// Whether the cluster counts a node as down: no node of a majority reaches it (rule N10).
+    /// Whether the cluster counts a node as down: no node of a majority reaches it (rule L10).
     /// Its process may still run, so this permits nothing that needs a fence (rule N5).
     fn is_down(&self, _node: crate::NodeId) -> bool {
         false

@@ -87,9 +87,9 @@ impl KvClient {
 
     async fn ask_for_waits(&self, node: NodeId, limit: Duration) -> Option<Vec<pb::RowLock>> {
         let request = node_request::Body::ListLocks(self.lock_request(node, true));
-        let call = self.sender().call(node, Vec::new(), Some(request), limit);
-        // Connecting has its own timeout, so the whole call is bounded here.
-        match runtime::within(limit, call).await?.ok()?.node?.body? {
+        let call = self.sender().ask_unless_down(node, request, limit);
+        // The call's own deadline adds the time of its travel.
+        match runtime::within(limit, call).await?? {
             node_response::Body::ListLocks(list) => Some(list.locks),
             _ => None,
         }

@@ -111,6 +111,20 @@ impl Sender {
         self.send(node, self.call_of(requests, to_node, timeout)).await
     }
 
+    /// Asks a node for something that the caller can do without. A node that is down is not waited
+    /// for (rule L10).
+    pub async fn ask_unless_down(
+        &self,
+        node: NodeId,
+        request: node_request::Body,
+        timeout: Duration,
+    ) -> Option<node_response::Body> {
+        if self.connector.is_down(node) {
+            return None;
+        }
+        self.call(node, Vec::new(), Some(request), timeout).await.ok()?.node?.body
+    }
+
     async fn send(&self, node: NodeId, call: pb::Call) -> Result<pb::Reply, CallError> {
         let known = self.connector.node(node).is_some() && self.connector.are_ranges_open();
         let reply = self.try_send(node, call).await;
@@ -177,22 +191,12 @@ impl Sender {
         call.traceparent = trace::traceparent(&span);
         let reply = service.call(call).await?;
         drop(span);
-        if let Some(error) = reply.error.as_ref().filter(|error| self.shows_absence(error)) {
+        if let Some(error) = reply.absence(&self.cluster_id) {
             let why = error.message.clone();
             return Err(CallError::Unreachable { node: node.to_string(), why });
         }
         self.health.answered(node);
         self.compare(node, reply)
-    }
-
-    /// Whether the refusal of a whole call means that its node is gone: it is stopping, or a
-    /// process of another cluster has its address. Other replicas must be asked then.
-    fn shows_absence(&self, refusal: &pb::RangeError) -> bool {
-        match &refusal.kind {
-            Some(Kind::Unavailable(_)) => true,
-            Some(Kind::WrongCluster(other)) => other.cluster_id != self.cluster_id,
-            _ => false,
-        }
     }
 
     /// Rule T3: if either side refuses the other's clock, one clock is wrong and the data may be

@@ -226,8 +226,7 @@ impl Jobs {
         let sender = self.kv.sender();
         let ask = async |node| {
             let body = node_request::Body::Jobs(request);
-            let reply = sender.call(node, Vec::new(), Some(body), JOB_LIST_TIMEOUT).await;
-            match reply.ok()?.node?.body? {
+            match sender.ask_unless_down(node, body, JOB_LIST_TIMEOUT).await? {
                 node_response::Body::Jobs(answer) => Some(answer.jobs),
                 _ => None,
             }

@@ -6,7 +6,7 @@ use quorate_kvclient::KvClient;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::session::coverage::Listing;
 use quorate_proto::pb::{self, node_request, node_response};
-use quorate_services::cluster::roll_call::RollCall;
+use quorate_services::cluster::roll_call::{Excuse, RollCall};
 
 /// What a report needs to know of the locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) async fn list_locks(
         (node, node_request::Body::ListLocks(request))
     };
     let requests = kv.sender().connector().nodes().into_iter().map(to).collect();
-    let call = RollCall::take(kv, requests, patience).await;
+    let call = RollCall::take(kv, requests, Excuse::Down, patience).await;
     let mut all = Listing { rows: Vec::new(), gap: call.gap() };
     for answer in call.answers {
         let node_response::Body::ListLocks(list) = answer else { continue };

@@ -28,7 +28,7 @@ use quorate_proto::NodeId;
 use quorate_proto::pb::sessions_request::Signal;
 use quorate_proto::pb::{self, LockMode, node_request, node_response};
 use quorate_services::cluster::Cluster;
-use quorate_services::cluster::roll_call::RollCall;
+use quorate_services::cluster::roll_call::{Excuse, RollCall};
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_txn::keys::{advisory_lock, table_and_index};
@@ -250,9 +250,9 @@ impl ClusterSessions {
         node: NodeId,
         request: pb::SessionsRequest,
     ) -> Option<pb::SessionsResponse> {
-        let body = Some(node_request::Body::Sessions(request));
-        let call = self.kv.sender().call(node, Vec::new(), body, SESSION_LIST_TIMEOUT);
-        match runtime::within(SESSION_LIST_TIMEOUT, call).await?.ok()?.node?.body? {
+        let body = node_request::Body::Sessions(request);
+        let call = self.kv.sender().ask_unless_down(node, body, SESSION_LIST_TIMEOUT);
+        match runtime::within(SESSION_LIST_TIMEOUT, call).await?? {
             node_response::Body::Sessions(answer) => Some(answer),
             _ => None,
         }
@@ -298,7 +298,9 @@ impl ClusterSessions {
     async fn ask(&self, request: pb::SessionsRequest, patience: Duration) -> Listing<ActivityRow> {
         let to = |node| (node, node_request::Body::Sessions(request));
         let requests = self.others_for(&request).into_iter().map(to).collect();
-        let call = RollCall::take(&self.kv, requests, patience).await;
+        // Only a signal names a session, and one that has missed it may still commit.
+        let excuse = if request.pid.is_some() { Excuse::Fenced } else { Excuse::Down };
+        let call = RollCall::take(&self.kv, requests, excuse, patience).await;
         let mut all = Listing { rows: self.ask_here(&request), gap: call.gap() };
         for answer in call.answers {
             if let node_response::Body::Sessions(answer) = answer {

@@ -1,5 +1,5 @@
 //! Tells a broken link from a node that is down, by the pings of this node and of its peers
-//! (rule N10).
+//! (rule L10).
 
 use std::collections::BTreeMap;
 

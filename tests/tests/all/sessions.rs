@@ -2,7 +2,6 @@
 
 use std::future::poll_fn;
 
-use futures::future::join_all;
 use quorate_proto::{NEWEST_FORMAT, pb};
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::{Cluster, Options, ask};
@@ -249,32 +248,27 @@ async fn no_report_leaves_out_a_running_node_unasked() {
     text(&worker, "COMMIT").await;
 
     let seen = format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}");
-    let reports = [
-        seen.clone(),
-        String::from("TABLE pg_locks"),
-        format!("SELECT pg_blocking_pids({pid})"),
-        format!("SELECT pg_cancel_backend({pid})"),
-    ];
-    let clients = join_all(reports.iter().map(|_| connect(0))).await;
+    let cancel = format!("SELECT pg_cancel_backend({pid})");
+    let canceller = connect(0).await;
     let (operator, loader) = (connect(0).await, connect(0).await);
     text(&watcher, "CREATE SEQUENCE cached CACHE 100").await;
     text(&worker, "SELECT nextval('cached')").await;
     cluster.freeze(2);
-    let refusals = join_all(clients.iter().zip(&reports).map(|(client, sql)| refusal(client, sql)));
     let partial = format!("SET quorate.partial_reports = on; {seen}");
     // `setval` returns once the node is fenced off, and then the reports do not need it.
     let after_setval = async {
         text(&loader, "SELECT setval('cached', 500)").await;
         text(&loader, &seen).await
     };
-    let (refusals, partial, _, after_setval) = tokio::join!(
-        refusals,
+    let (refused, partial, _, after_setval) = tokio::join!(
+        refusal(&canceller, &cancel),
         text(&operator, &partial),
         text(&watcher, "SHOW LOCKS"),
         after_setval
     );
-    assert_eq!(refusals, ["57P03"; 4]);
+    assert_eq!(refused, "57P03", "a node that is down may resume, until it is fenced off");
     assert_eq!([partial, after_setval], ["0", "0"]);
+    text(&loader, "TABLE pg_locks").await;
     // Nor does each of them wait a second for it.
     text(&loader, "SET statement_timeout = '30s'").await;
     let each = "SELECT count(pg_blocking_pids(n)) FROM generate_series(1, 32) n";

@@ -33,8 +33,7 @@ impl Cluster {
         timeout: Duration,
     ) -> Option<pb::StatusResponse> {
         let body = node_request::Body::Status(request);
-        let reply = self.kv.sender().call(node, Vec::new(), Some(body), timeout).await;
-        match reply.ok()?.node?.body? {
+        match self.kv.sender().ask_unless_down(node, body, timeout).await? {
             node_response::Body::Status(status) => Some(status),
             _ => None,
         }

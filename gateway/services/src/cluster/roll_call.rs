@@ -1,5 +1,6 @@
 //! Asks every gateway whose sessions can still act, and names those that do not answer.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{join_all, select};
@@ -11,8 +12,17 @@ use quorate_proto::{CallError, NodeId};
 
 use crate::config::{ROLL_CALL_FENCE_GRACE, ROLL_CALL_FENCE_INTERVAL, ROLL_CALL_RETRY_PAUSE};
 
-/// The outcome of a roll call. A node whose process has ended, or that is fenced off (rule N5), is
-/// in neither list.
+/// When a roll call does without a silent node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Excuse {
+    /// Once it is fenced off, so that its sessions commit nothing (rule N5).
+    Fenced,
+    /// Also while the cluster counts it as down, though its sessions may resume (rule L10).
+    Down,
+}
+
+/// The outcome of a roll call. A node whose process has ended, or that is excused, is in neither
+/// list.
 pub struct RollCall {
     /// The answers.
     pub answers: Vec<node_response::Body>,
@@ -25,12 +35,14 @@ impl RollCall {
     pub async fn take(
         kv: &KvClient,
         requests: Vec<(NodeId, node_request::Body)>,
+        excuse: Excuse,
         patience: Duration,
     ) -> Self {
         let mut asked = Vec::new();
         for (node, request) in &requests {
             let answer = Box::pin(answer_of(kv, *node, request, patience));
-            asked.push(runtime::within(patience, select(answer, Box::pin(fenced(kv, *node)))));
+            let excused = Box::pin(excused(kv, *node, excuse));
+            asked.push(runtime::within(patience, select(answer, excused)));
         }
         let mut call = Self { answers: Vec::new(), silent: Vec::new() };
         for ((node, _), outcome) in requests.iter().zip(join_all(asked).await) {
@@ -79,13 +91,27 @@ async fn answer_of(
     }
 }
 
-/// Returns, without an answer, once a node is known to be fenced off.
-async fn fenced(kv: &KvClient, node: NodeId) -> Option<node_response::Body> {
+/// Returns, without an answer, once a node is excused.
+async fn excused(kv: &KvClient, node: NodeId, excuse: Excuse) -> Option<node_response::Body> {
+    match excuse {
+        Excuse::Fenced => fenced(kv, node).await,
+        Excuse::Down => _ = select(pin!(fenced(kv, node)), pin!(down(kv, node))).await,
+    }
+    None
+}
+
+async fn down(kv: &KvClient, node: NodeId) {
+    runtime::pause(ROLL_CALL_FENCE_GRACE).await;
+    while !kv.sender().connector().is_down(node) {
+        runtime::pause(ROLL_CALL_RETRY_PAUSE).await;
+    }
+}
+
+async fn fenced(kv: &KvClient, node: NodeId) {
     let was_unfenced = kv.table_locks.was_unfenced(node);
     let first = if was_unfenced { ROLL_CALL_FENCE_INTERVAL } else { ROLL_CALL_FENCE_GRACE };
     runtime::pause(first).await;
     while !kv.table_locks.is_fenced_off(node).await {
         runtime::pause(ROLL_CALL_FENCE_INTERVAL).await;
     }
-    None
 }

@@ -45,7 +45,7 @@ use quorate_txn::injected_bugs::Bug;
 use self::ahead::Ahead;
 use self::restarted::{Counter, Restarted};
 use crate::cluster::Cluster;
-use crate::cluster::roll_call::RollCall;
+use crate::cluster::roll_call::{Excuse, RollCall};
 use crate::config::{SEQUENCE_INVALIDATE_TIMEOUT, SEQUENCE_SET_TIMEOUT};
 
 /// Either right allows `nextval`.
@@ -161,11 +161,16 @@ impl Sequences {
         if has_counter(def) {
             return Ok(());
         }
-        self.discard_everywhere(&[def.id], SEQUENCE_SET_TIMEOUT).await.gap().map_or(Ok(()), |gap| {
-            Err(gap
-                .with_detail("The sequence is set, but values that were cached may still be used.")
-                .with_hint("Call setval again."))
-        })
+        self.discard_everywhere(&[def.id], Excuse::Fenced, SEQUENCE_SET_TIMEOUT).await.gap().map_or(
+            Ok(()),
+            |gap| {
+                Err(gap
+                    .with_detail(
+                        "The sequence is set, but values that were cached may still be used.",
+                    )
+                    .with_hint("Call setval again."))
+            },
+        )
     }
 
     /// Moves a sequence past the reservations that a recovery may have lost, and past a value that
@@ -193,17 +198,22 @@ impl Sequences {
     /// Makes every reachable gateway discard its blocks of these sequences.
     pub(crate) async fn invalidate_everywhere(&self, ids: &[ObjectId]) {
         if !ids.is_empty() {
-            self.discard_everywhere(ids, SEQUENCE_INVALIDATE_TIMEOUT).await;
+            self.discard_everywhere(ids, Excuse::Down, SEQUENCE_INVALIDATE_TIMEOUT).await;
         }
     }
 
-    async fn discard_everywhere(&self, ids: &[ObjectId], patience: Duration) -> RollCall {
+    async fn discard_everywhere(
+        &self,
+        ids: &[ObjectId],
+        excuse: Excuse,
+        patience: Duration,
+    ) -> RollCall {
         let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         self.forget(&ids);
         let request = pb::BarrierRequest { forgotten_sequences: ids, ..Default::default() };
         let to = |node| (node, node_request::Body::Barrier(request.clone()));
         let requests = self.cluster.connector().nodes().into_iter().map(to).collect();
-        Box::pin(RollCall::take(&self.kv, requests, patience)).await
+        Box::pin(RollCall::take(&self.kv, requests, excuse, patience)).await
     }
 }
 
