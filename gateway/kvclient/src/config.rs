@@ -52,7 +52,7 @@ pub const RECORD_GC_DELAY: Duration = Duration::from_millis(500);
 
 /// How long `NOWAIT` and `SKIP LOCKED` wait for locks that this gateway is releasing.
 pub const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long releasing locks is retried: longer than a leader election takes.
+/// How long releasing the locks of an ended owner is retried: longer than a leader election takes.
 pub const UNLOCK_TIMEOUT: Duration = LOCK_TTL.saturating_mul(2);
 /// The pause between two attempts to release locks.
 pub const UNLOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);

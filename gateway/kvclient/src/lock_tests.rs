@@ -1,5 +1,7 @@
 //! Row locks over a cluster of fakes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_catalog::kv::{KvTxn as _, LockStrength, LockWait, RowLock, WriteOp};
 use quorate_proto::pb::range_request::Body;
@@ -13,7 +15,9 @@ use super::locks::{Locks, ROWS_LOCKED_MAX, Wanted};
 use super::sender::Outgoing;
 use super::statement_info::StatementInfo;
 use super::tests::{cluster, write};
-use crate::testing::FaultKind;
+use crate::config::UNLOCK_TIMEOUT;
+use crate::runtime;
+use crate::testing::{FaultKind, TestClock, cluster_of, node_clock};
 
 fn nowait() -> RowLock {
     RowLock::of_query(LockStrength::Update, LockWait::NoWait)
@@ -49,6 +53,38 @@ async fn a_lock_is_given_up_until_a_leader_has_heard_it() {
     kv.releases.done().await;
     let next = Txn::begin(kv.clone(), true).statement(StatementInfo::default());
     next.lock(vec![Bytes::from("a")], nowait()).await.unwrap();
+}
+
+/// The owner's keepalives would renew the lock for ever. Time passes only at the gateway, so the
+/// lock does not expire.
+#[tokio::test]
+async fn a_release_is_repeated_for_as_long_as_its_owner_lives() {
+    let time = TestClock::new();
+    let (node, kv) = cluster_of(node_clock(time.clone()), node_clock(TestClock::new()));
+    let keys = [Bytes::from("a")];
+    let wanted = Wanted {
+        purpose: Default::default(),
+        strength: LockStrength::Update,
+        wait: LockWait::NoWait,
+        timeout: None,
+        read_at: Timestamp::MAX,
+        who: pb::LockOwner::default(),
+        held_before: false,
+    };
+    let held = Locks::new(&kv);
+    held.lock_advisory(&keys[0], &wanted).await.unwrap();
+    node.set_fault(Some(Box::new(move |_| {
+        time.advance(UNLOCK_TIMEOUT);
+        FaultKind::LoseRequest
+    })));
+    held.release_keys(&keys);
+    kv.settled().await;
+    let (sender, mut repeated) = tokio::sync::mpsc::unbounded_channel();
+    node.set_fault(Some(Box::new(move |body| {
+        sender.send(matches!(body, Body::Unlock(_))).unwrap();
+        FaultKind::Pass
+    })));
+    assert_eq!(runtime::within(Duration::from_secs(60), repeated.recv()).await, Some(Some(true)));
 }
 
 /// A lock that a leader has forgotten is reacquired; an owner that is too late learns of the loss.

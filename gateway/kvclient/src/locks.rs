@@ -387,7 +387,12 @@ impl Locks {
         self.kv.lock_owners.remove(&self.owner);
         if !held.is_empty() || !doubted.is_empty() || !spans.is_empty() {
             let keys = held.into_keys().chain(doubted.into_keys()).collect();
-            self.kv.unlock_later(self.owner.id, Unlocked { keys, spans }, self.next_sequence());
+            self.kv.unlock_later(
+                self.owner.id,
+                &self.owner,
+                Unlocked { keys, spans },
+                self.next_sequence(),
+            );
         }
     }
 
@@ -473,7 +478,12 @@ impl Locks {
     /// Releases locks acquired by requests before this sequence number.
     fn give_up_before(&self, sequence: u64, keys: Vec<Bytes>) {
         if !keys.is_empty() {
-            self.kv.unlock_later(self.owner.id, Unlocked { keys, spans: Vec::new() }, sequence);
+            self.kv.unlock_later(
+                self.owner.id,
+                &self.owner,
+                Unlocked { keys, spans: Vec::new() },
+                sequence,
+            );
         }
     }
 
