@@ -115,6 +115,8 @@ pub enum Bug {
     AbsenceUnheeded,
     /// A change does not wait for the ranges that an earlier fence has missed (N9).
     MissedFencesForgotten,
+    /// Calls to a certain node are not relayed around a broken link (L10).
+    CallsUnrelayed,
     /// The row that a new one refers to is not looked at again at the commit (K1).
     ParentUnchecked,
     /// A restarted statement keeps the writes of its earlier attempt (K4).

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::{Mutex, RwLock};
 use quorate_proto::relay::Relayed;
 use quorate_proto::{Connector, NodeId, NodeService, RemoteNode, pb};
+use quorate_txn::injected_bugs::Bug;
 
 use super::reach::Reach;
 use crate::transport::local::Router;
@@ -188,7 +189,7 @@ impl Connector for NodeConnector {
     }
 
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
-        let relay = self.reach.read().relay_to(node);
+        let relay = self.reach.read().relay_to(node).filter(|_| !Bug::CallsUnrelayed.is_injected());
         match relay.and_then(|relay| self.direct(relay)) {
             Some(via) => Some(Arc::new(Relayed { to: node, via })),
             None => self.direct(node),

@@ -548,7 +548,7 @@ fn of_jobs() -> [Plant; 3] {
 }
 
 /// The plants that let local trouble spread.
-fn of_local_trouble() -> [Plant; 3] {
+fn of_local_trouble() -> [Plant; 4] {
     use super::scenario::Fault::{LargeRow, MissedFence};
     // A safe point would refuse the late commit as well.
     let keeping = Storage { gc_window_ms: Some(600_000), ..Storage::default() };
@@ -557,6 +557,12 @@ fn of_local_trouble() -> [Plant; 3] {
         plant("effects-unweighed", "S10", &[Bug::EffectsUnweighed], Scenario::of_hoards()),
         plant("missed-fences-forgotten", "N9", &[Bug::MissedFencesForgotten], once(MissedFence)),
         plant("heartbeats-queued", "L9", &[Bug::HeartbeatsQueued], once(LargeRow)),
+        plant(
+            "calls-unrelayed",
+            "L10",
+            &[Bug::CallsUnrelayed],
+            Scenario::of_outages(&[Outage::BrokenLink]),
+        ),
     ]
 }
 
