@@ -336,11 +336,15 @@ fn state_of(status: &pb::StatusResponse, is_lagging: bool) -> String {
         0 => String::from("clock off"),
         us => format!("clock off by {} ms", millis(us)),
     };
+    let wall_us = status.metrics.get("clock_wall_ahead_us").map_or(0, |us| *us as i64);
     match (clock.off, clock.refuses) {
         (false, _) if status.metrics.get("disk_below_reserve").is_some_and(|full| *full > 0.0) => {
             String::from("disk full")
         }
         (false, _) if is_lagging => String::from("catching up"),
+        (false, _) if wall_us.unsigned_abs() > clock.max_offset_us => {
+            format!("up, wall clock off by {} ms", millis(wall_us))
+        }
         (false, _) => String::from("up"),
         (true, false) => format!("{off}: does not lead"),
         (true, true) => format!("{off}: does not lead, runs no statements"),

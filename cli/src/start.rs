@@ -193,7 +193,7 @@ async fn serve_until_stopped(
         stopped = stopped => { stopped?; None }
         why = node.failed() => Some(why),
         () = node.restarts() => {
-            say!("node {} restarts to apply a recovery", node.id().0);
+            say!("node {} restarts, for a recovery or a corrected clock", node.id().0);
             restarts = true;
             None
         }

@@ -41,6 +41,8 @@ pub const PING_EVERY: Duration = Duration::from_secs(1);
 pub const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay of the next ping after a clock reading was refused.
 pub const PING_AGAIN: Duration = Duration::from_millis(500);
+/// How long a forward jump of most wall clocks must last until the nodes follow it (rule T5).
+pub const CLOCK_JUMP_LASTS: Duration = Duration::from_secs(15);
 /// How long a node whose clock is off tries to transfer its leadership before it steps down.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node that has not responded for this long gets no replicas and no leadership.

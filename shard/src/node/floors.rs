@@ -243,6 +243,7 @@ mod tests {
             disk_room: None,
             at,
             offset: crate::node::offsets::Offset { us: 0, error_us: 0 },
+            time: Default::default(),
             refused: false,
             leads: true,
             oldest_read,

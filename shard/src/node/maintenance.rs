@@ -1,6 +1,7 @@
 //! The maintenance tasks of a node, which run as long as it does.
 //!
-//! * *keeper*: the clock's bound (T3) and the disk (S5). Nothing else may hold it up.
+//! * *timekeeper*: the clock's bound (T3). Nothing else may hold it up (`timekeeper`).
+//! * *keeper*: the disk (S5) and the addresses.
 //! * *reporter*: reports the ranges led here to the meta range (`reporter`).
 //! * *pinger*: asks the other nodes for their clocks (`pinger`).
 //! * *compactor*: frees the disk space of dropped tables and old versions (`compactions`).
@@ -20,7 +21,6 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quorate_proto::{Placements, RangeId, pb};
 use quorate_txn::apply::ViewError;
-use quorate_txn::config::{CLOCK_BOUND_AHEAD, CLOCK_BOUND_INTERVAL};
 use quorate_txn::recovery::AbandonedTxn;
 use tokio::time::Instant;
 
@@ -97,11 +97,13 @@ impl Node {
         let collector = self.clone();
         let watcher = self.clone();
         let starter = self.clone();
+        let timekeeper = self.clone();
         let mut tasks = vec![
             runtime::spawn(async move { watcher.watch_outages().await }),
             runtime::spawn(async move { starter.get_ready().await }),
             runtime::spawn(async move { collector.end_graces_on().await }),
             runtime::spawn(async move { successor.replace_predecessors().await }),
+            runtime::spawn(async move { timekeeper.keep_time().await }),
             runtime::spawn(async move { keeper.keep().await }),
             runtime::spawn(async move { reporter.report_on().await }),
             runtime::spawn(async move { pinger.ping_on().await }),
@@ -118,31 +120,12 @@ impl Node {
     // ------------------------------------------------------------ keeper
 
     async fn keep(&self) {
-        let mut bound = Every::new(CLOCK_BOUND_INTERVAL);
         let mut disk_full = false;
         loop {
-            tokio::time::sleep(DISK_EVERY.min(CLOCK_BOUND_INTERVAL)).await;
+            tokio::time::sleep(DISK_EVERY).await;
             disk_full = self.check_disk(disk_full).await;
-            if bound.due(Instant::now()) {
-                self.write_clock_bound().await;
-            }
             // The addresses that the gateway has learnt.
             self.save_addresses().await;
-        }
-    }
-
-    /// Rule T3: durable first, used then.
-    pub(super) async fn write_clock_bound(&self) {
-        let bound = self.ranges.clock.now().bound_after(CLOCK_BOUND_AHEAD);
-        let (log, incarnations) = (self.log.clone(), self.incarnations.clone());
-        match runtime::blocking(self.config.workers_as_tasks, move || {
-            identity::store_clock_bound(&*log, &incarnations, bound)
-        })
-        .await
-        {
-            Some(Ok(())) => self.ranges.set_clock_bound(bound),
-            Some(Err(error)) => self.fail(&error.to_string()),
-            None => self.fail("writing the clock's bound panicked"),
         }
     }
 

@@ -13,8 +13,8 @@
 //!    the clock has passed the bound of its previous incarnation (T3), and starts replication.
 //! 2. [`Node`] answers calls (`service`); requests to the meta range find its leader
 //!    (`meta_client`).
-//! 3. Maintenance (`maintenance`, `pinger`): the clock's bound, reports to the meta range,
-//!    comparing clocks, placement, spreading leaders, floors, splits by size.
+//! 3. Maintenance (`maintenance`, `pinger`, `timekeeper`): the clock's bound, reports to the meta
+//!    range, comparing clocks, placement, spreading leaders, floors, splits by size.
 //! 4. [`Node::shutdown`] drains: leaders move away, no new calls, flush.
 
 #![expect(
@@ -56,9 +56,12 @@ mod reporter;
 mod runtime;
 pub mod server;
 mod service;
+mod steady_clock;
+mod steering;
 mod succession;
 #[cfg(test)]
 mod tests;
+mod timekeeper;
 mod watchdog;
 
 use std::collections::HashMap;
@@ -225,6 +228,7 @@ pub struct Node {
     pub(crate) log: Arc<dyn LogStore>,
     pub(crate) disk: Option<Arc<DiskGuard>>,
     disk_hangs: AtomicBool,
+    time: timekeeper::Timekeeper,
     pub(crate) connector: Arc<NodeConnector>,
     pub(crate) events: Arc<Events>,
     pub(crate) gateway: OnceLock<Arc<dyn GatewayHook>>,
@@ -381,11 +385,7 @@ impl Node {
         if let Some(Err(error)) = flushed {
             tracing::error!(%error, "the last flush failed");
         }
-        // No more clock readings are issued, so the next incarnation need not wait.
-        let last = self.ranges.clock.last();
-        if let Err(error) = identity::store_clock_bound(&*self.log, &self.incarnations, last) {
-            tracing::error!(%error, "the clock's bound was not written");
-        }
+        self.write_last_clock_bound().await;
     }
 
     fn leave(&self) {

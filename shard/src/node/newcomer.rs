@@ -127,6 +127,7 @@ impl Newcomer {
         self.change(State::Unused, State::Waiting);
         let mut answered_at = Instant::now();
         let mut has_logged = false;
+        let mut has_logged_silence = false;
         loop {
             if let State::Decided(entry) = *self.state.borrow() {
                 return Ok(entry);
@@ -145,6 +146,9 @@ impl Newcomer {
             }
             if whys.len() == self.seeds.len() && answered_at.elapsed() >= JOIN_TIMEOUT {
                 return Err(OpenError::NotJoined(whys.join("; ")));
+            }
+            if whys.len() == self.seeds.len() && !std::mem::replace(&mut has_logged_silence, true) {
+                tracing::warn!(why = %whys.join("; "), "waits until a node of --join answers");
             }
             if whys.len() < self.seeds.len() && !std::mem::replace(&mut has_logged, true) {
                 tracing::warn!("no node of --join has a cluster yet; `quorate init` creates one");

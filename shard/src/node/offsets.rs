@@ -10,11 +10,11 @@ use quorate_txn::config::{CLOCK_LEADS_AGAIN_PERCENT, CLOCK_LEADS_PERCENT};
 
 use super::config::LIVE_FOR;
 
-fn micros(span: Duration) -> i64 {
+pub(super) fn micros(span: Duration) -> i64 {
     i64::try_from(span.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// Another node's wall clock minus this one's, in microseconds.
+/// Another node's physical clock minus this one's, in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Offset {
     pub us: i64,
@@ -44,12 +44,29 @@ impl Offset {
     }
 }
 
+/// What a node reports about its time (rule T5).
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Time {
+    /// Its wall clock minus its time.
+    pub wall_ahead_us: i64,
+    /// No range has accepted its time since its start.
+    pub is_unconfirmed: bool,
+}
+
+impl Time {
+    /// Whether it runs apart from the wall clock, as NTP says of a server without a source.
+    pub fn is_in_holdover(self) -> bool {
+        self.wall_ahead_us != 0
+    }
+}
+
 /// What the last ping revealed about another node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seen {
     /// When the node responded, on our monotonic clock.
     pub at: Duration,
     pub offset: Offset,
+    pub time: Time,
     /// One of the two nodes refuses the other's readings. Readings are hybrid, so this also happens
     /// while a corrected physical clock has not yet passed the readings issued when it was ahead.
     pub refused: bool,
@@ -204,6 +221,7 @@ mod tests {
         Seen {
             at: NOW,
             offset,
+            time: Time::default(),
             refused: false,
             leads: true,
             oldest_read: None,

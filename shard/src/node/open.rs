@@ -22,6 +22,7 @@ use super::identity::{self, Identity};
 use super::maintenance::Rounds;
 use super::membership::Membership;
 use super::newcomer::Entry;
+use super::timekeeper::{Timekeeper, wait_for_bound};
 use super::{Events, Node, OpenError, data_dir, doubles, releases, runtime, succession};
 use crate::disk::{DiskGuard, FolderSpace};
 use crate::engine::{Engine, EngineError, RocksConfig, RocksEngine};
@@ -147,13 +148,9 @@ impl Node {
         };
         let max_offset = clock_offset(&config, known.as_ref())?;
         let clock = NodeClock::new(config.clock.clone(), floor, max_offset);
-        let wait = clock.wait_after_restart();
-        if !wait.is_zero() {
-            tracing::info!(?wait, "waits until its clock has passed its earlier life");
-            tokio::time::sleep(wait).await;
-        }
+        wait_for_bound(&clock).await;
         let restarted = known.is_some();
-        let identity = match known {
+        let (identity, floor) = match known {
             Some(identity) => {
                 if let Start::Join(seeds) = &config.start {
                     let seeds = seed_nodes(&config, seeds).into_iter().map(|(_, node)| node);
@@ -163,16 +160,16 @@ impl Node {
                     let known = identity::load_addresses(&*opened.log);
                     doubles::check(&identity, &config.rpc_addr, &known).await?;
                 }
-                identity
+                (identity, floor)
             }
             None => begin(&config, &opened, &clock).await?,
         };
-        // A node that has just joined adopts the cluster's limit and continues from its own
-        // readings.
-        let max_offset = identity.max_clock_offset();
-        let clock = Arc::new(NodeClock::new(config.clock.clone(), clock.last(), max_offset));
+        // A node that has just joined adopts the cluster's limit and its time.
+        let time = Timekeeper::new(config.clock.clone(), floor, identity.max_clock_offset());
+        let incarnation =
+            begin_incarnation(&config, &opened, &identity, restarted, &time.1).await?;
         super::recovery::apply_decided((&*opened.engine, &*opened.log), identity.node_id)?;
-        let node = Self::start(config, opened, identity, restarted, clock)?;
+        let node = Self::start(config, opened, identity, restarted, time, incarnation)?;
         if node.identity.bootstrapping {
             node.bootstrap().await?;
         }
@@ -184,7 +181,8 @@ impl Node {
         opened: Opened,
         identity: Identity,
         restarted: bool,
-        clock: Arc<NodeClock>,
+        (time, clock): (Timekeeper, Arc<NodeClock>),
+        (incarnations, bound): (Arc<Incarnations>, Timestamp),
     ) -> Result<Arc<Self>, OpenError> {
         let local = match &config.network {
             Network::Tcp => None,
@@ -201,7 +199,7 @@ impl Node {
             opened.disk.clone(),
             events.clone(),
         );
-        let incarnations = begin_incarnation(&config, &opened, &ranges)?;
+        ranges.set_clock_bound(bound);
         let running =
             start_driver(&config, &opened, &identity, &ranges, &connector, &incarnations)?;
         ranges.attach(running.handle());
@@ -218,6 +216,7 @@ impl Node {
             log: opened.log,
             disk: opened.disk,
             disk_hangs: AtomicBool::new(false),
+            time,
             connector,
             events,
             gateway: OnceLock::new(),
@@ -289,19 +288,29 @@ impl Node {
     }
 }
 
-/// Persists the folder's new incarnation (N1) and its clock bound (T3).
-fn begin_incarnation(
+/// Persists the folder's new incarnation (N1), and returns it with its clock bound (T3). A node
+/// that knows others keeps its old bound until they have accepted its time (T5).
+async fn begin_incarnation(
     config: &NodeConfig,
     opened: &Opened,
-    ranges: &Ranges,
-) -> Result<Arc<Incarnations>, OpenError> {
-    let now = ranges.clock.now();
+    identity: &Identity,
+    restarted: bool,
+    clock: &NodeClock,
+) -> Result<(Arc<Incarnations>, Timestamp), OpenError> {
+    let floor = clock.last();
+    let now = clock.now();
     let nonce = runtime::seed(config.seed) ^ now.0.reverse_bits();
-    let incarnations = Arc::new(Incarnations::begin(&*opened.log, nonce)?);
-    let bound = now.bound_after(CLOCK_BOUND_AHEAD);
-    identity::store_clock_bound(&*opened.log, &incarnations, bound)?;
-    ranges.set_clock_bound(bound);
-    Ok(incarnations)
+    let log = opened.log.clone();
+    let is_other = |node: &pb::NodeInfo| node.node_id != identity.node_id.0;
+    let is_kept =
+        restarted && !floor.is_zero() && identity::load_addresses(&*log).iter().any(is_other);
+    let bound = if is_kept { floor } else { now.bound_after(CLOCK_BOUND_AHEAD) };
+    let begun = runtime::blocking(config.workers_as_tasks, move || {
+        let incarnations = Arc::new(Incarnations::begin(&*log, nonce)?);
+        identity::store_clock_bound(&*log, &incarnations, bound)?;
+        Ok::<_, OpenError>((incarnations, bound))
+    });
+    begun.await.ok_or_else(|| OpenError::System("beginning an incarnation panicked".into()))?
 }
 
 fn start_driver(
@@ -366,16 +375,18 @@ fn agreed(config: &NodeConfig, cluster: Duration) -> Result<Duration, OpenError>
     }
 }
 
-/// Gives an empty folder an identity.
+/// Gives an empty folder an identity. Returns it with a reading of the cluster's clock, if any.
 async fn begin(
     config: &NodeConfig,
     opened: &Opened,
     clock: &NodeClock,
-) -> Result<Identity, OpenError> {
+) -> Result<(Identity, Timestamp), OpenError> {
+    let mut floor = Timestamp::ZERO;
     let identity = match &config.start {
         Start::Restart => return Err(OpenError::NoNode(opened.name.clone())),
         Start::Join(seeds) if entry(config).await? == Entry::Join => {
-            let joined = join(config, seeds, clock).await?;
+            let (joined, reading) = join(config, seeds, clock).await?;
+            floor = reading;
             identity::store_addresses(&*opened.log, joined.nodes.clone())?;
             succession::store(&*opened.log, succession::predecessors(&joined, &config.rpc_addr))?;
             let max_offset = Duration::from_micros(joined.max_clock_offset_us);
@@ -390,7 +401,7 @@ async fn begin(
         }
     };
     identity.store(&*opened.log)?;
-    Ok(identity)
+    Ok((identity, floor))
 }
 
 pub(super) fn seed_nodes(
@@ -436,7 +447,7 @@ async fn join(
     config: &NodeConfig,
     seeds: &[String],
     clock: &NodeClock,
-) -> Result<pb::JoinResponse, OpenError> {
+) -> Result<(pb::JoinResponse, Timestamp), OpenError> {
     let info = pb::NodeInfo {
         node_id: 0,
         rpc_addr: config.rpc_addr.clone(),
@@ -446,6 +457,7 @@ async fn join(
         standing: pb::NodeStanding::Member as i32,
     };
     let ends = clock.monotonic() + JOIN_TIMEOUT;
+    let mut has_logged = false;
     loop {
         let mut whys = Vec::new();
         for (name, node) in seed_nodes(config, seeds) {
@@ -454,13 +466,16 @@ async fn join(
                 continue;
             }
             match ask_to_join(config, &*node, &info, clock).await {
-                Ok(joined) if joined.node_id != 0 => return Ok(joined),
-                Ok(refused) => {
+                Ok(joined) if joined.0.node_id != 0 => return Ok(joined),
+                Ok((refused, _)) => {
                     agreed(config, Duration::from_micros(refused.max_clock_offset_us))?;
                     whys.push(format!("{name}: it gave no number"));
                 }
                 Err(why) => whys.push(format!("{name}: {why}")),
             }
+        }
+        if !std::mem::replace(&mut has_logged, true) {
+            tracing::warn!(why = %whys.join("; "), "waits until a node of --join admits it");
         }
         try_again(clock.monotonic() < ends, &whys).await?;
     }
@@ -471,26 +486,26 @@ async fn ask_to_join(
     node: &dyn NodeService,
     info: &pb::NodeInfo,
     clock: &NodeClock,
-) -> Result<pb::JoinResponse, String> {
+) -> Result<(pb::JoinResponse, Timestamp), String> {
     let request = pb::JoinRequest {
         node: Some(info.clone()),
         newest_format: config.accepted_format(),
         max_clock_offset_us: config.max_clock_offset.map_or(0, identity::clock_offset_us),
     };
     let call = pb::Call {
-        clock: clock.now().0,
+        // Not the hybrid clock, which would stay ahead after a correction.
+        clock: clock.physical().0,
         timeout_ms: u32::try_from(JOIN_TIMEOUT.as_millis() / 3).unwrap_or(u32::MAX),
         node: Some(pb::NodeRequest { body: Some(node_request::Body::Join(request)) }),
         known_format: NEWEST_FORMAT,
         ..pb::Call::default()
     };
     let reply = node.call(call).await.map_err(|e| e.to_string())?;
-    clock.observe(Timestamp(reply.clock)).map_err(|e| e.to_string())?;
     if let Some(error) = reply.error {
         return Err(error.message);
     }
     match reply.node.and_then(|node| node.body) {
-        Some(node_response::Body::Join(joined)) => Ok(joined),
+        Some(node_response::Body::Join(joined)) => Ok((joined, Timestamp(reply.clock))),
         Some(node_response::Body::Error(error)) => Err(error.message),
         _ => Err(String::from("it gave no answer to the request to join")),
     }

@@ -12,7 +12,7 @@ use quorate_proto::{Connector as _, NodeId, RangeId, Timestamp, pb};
 use quorate_txn::clock::Standing;
 
 use super::config::*;
-use super::offsets::{Offset, Seen, heirs, judge};
+use super::offsets::{Offset, Seen, Time, heirs, judge};
 use super::open::seed_nodes;
 use super::{Node, Start};
 use crate::transport::Resolver as _;
@@ -53,6 +53,7 @@ impl Node {
         let others = self.connector.nodes().into_iter().filter(|node| *node != self.id());
         let others: Vec<NodeId> = others.collect();
         self.connector.reach.write().keep_only(&others);
+        let began = self.ranges.clock.monotonic();
         // Each reply is processed on arrival, so the slowest node delays no other.
         join_all(others.iter().map(async |node| {
             if let Some((seen, known)) = self.ping(*node).await {
@@ -61,6 +62,7 @@ impl Node {
             }
         }))
         .await;
+        self.steer(began);
         if others.iter().any(|node| self.is_lost(*node)) {
             self.ask_seeds().await;
         }
@@ -188,9 +190,20 @@ impl Node {
         let offset = Offset::measured(Timestamp(answer.physical), local, at.saturating_sub(sent));
         let oldest_read = Some(Timestamp(answer.oldest_read)).filter(|oldest| !oldest.is_zero());
         let leads = !answer.does_not_lead;
+        let time =
+            Time { wall_ahead_us: answer.wall_ahead_us, is_unconfirmed: answer.time_unconfirmed };
         let pb::PingResponse { newest_format, disk_full, disk_room, .. } = answer;
-        let seen =
-            Seen { at, offset, refused, leads, oldest_read, newest_format, disk_full, disk_room };
+        let seen = Seen {
+            at,
+            offset,
+            time,
+            refused,
+            leads,
+            oldest_read,
+            newest_format,
+            disk_full,
+            disk_room,
+        };
         Some((seen, answer.nodes))
     }
 
@@ -216,6 +229,7 @@ impl Node {
         let ahead = clock.last().to_duration().saturating_sub(clock.physical().to_duration());
         let standing = judge(before, &self.seen.lock(), now, limit, ahead);
         clock.set_standing(standing);
+        self.note_clocks_compared();
         let refuses = |standing| matches!(standing, Standing::Off { .. });
         if refuses(standing) && !refuses(before) {
             tracing::error!(
@@ -296,10 +310,13 @@ impl Node {
         let does_not_lead = !clock.standing().leads() || self.leaves();
         let oldest_read = self.gateway.get().and_then(|gateway| gateway.oldest_read());
         let missed = Some(self.connector.reach.read().missed());
+        let time = self.time.time();
         Answer::Ping(pb::PingResponse {
             nodes,
             missed,
             physical: clock.physical().0,
+            wall_ahead_us: time.wall_ahead_us,
+            time_unconfirmed: time.is_unconfirmed,
             does_not_lead,
             oldest_read: oldest_read.unwrap_or_default().0,
             newest_format: self.config.accepted_format(),

@@ -93,7 +93,8 @@ fn list_transactions(
 }
 
 impl Node {
-    /// Waits until the node must be stopped and opened again, to apply a recovery.
+    /// Waits until the node must be stopped and opened again: to apply a recovery, or to forget the
+    /// readings of a clock that was ahead at its start (rule T5).
     pub async fn restarts(&self) {
         self.restart.notified().await;
     }

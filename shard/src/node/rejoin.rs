@@ -58,8 +58,12 @@ impl Node {
     /// because one that knows more may be starting too.
     pub(super) async fn rejoin_loop(&self) {
         let since = self.ranges.clock.monotonic();
+        let mut has_logged = false;
         loop {
             let waited = self.ranges.clock.monotonic().saturating_sub(since);
+            if waited >= REJOIN_TIMEOUT && !std::mem::replace(&mut has_logged, true) {
+                tracing::info!("waits until most other nodes answer, and agree with its clock");
+            }
             match (self.try_rejoin(waited >= REJOIN_TIMEOUT), self.raft.inside()) {
                 (true, true) => return,
                 // And once more: a replica that was just made may still wait.

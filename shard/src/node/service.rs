@@ -615,6 +615,8 @@ impl Node {
         let mut all: Vec<pb::Metric> = counters.chain(others).collect();
         let ahead = metric("clock_ahead_us", 0, "How far this clock is ahead of most.", false);
         all.push(pb::Metric { value: clock.ahead_us as f64, ..ahead });
+        let wall = metric("clock_wall_ahead_us", 0, "The wall clock minus the node's time.", false);
+        all.push(pb::Metric { value: self.time.time().wall_ahead_us as f64, ..wall });
         all
     }
 

@@ -672,6 +672,10 @@ impl Ranges {
     }
 
     pub(crate) fn check_clock(&self) -> Result<(), pb::RangeError> {
+        // Rule T5: after a suspension, a lease may have ended without the monotonic clock.
+        if self.clock.may_have_slept() {
+            return Err(errors::unavailable("the node's clock has just jumped"));
+        }
         let bound = self.clock_bound.load(Ordering::SeqCst);
         if bound != 0 && self.clock.last().0 >= bound {
             return Err(errors::unavailable(

@@ -30,10 +30,28 @@ impl PhysicalClock for ShiftedClock {
 
 /// The node that goes wrong. Not the first, which asks on behalf of the tests.
 const VICTIM: usize = 2;
+const HOUR_MS: i64 = 3_600_000;
 
 impl Cluster {
     fn node(&self, i: usize) -> Arc<Node> {
         self.nodes[i].clone().expect("it is open")
+    }
+
+    /// Moves the victim's wall clock in steps that are too small to count as jumps.
+    fn drift(&self, to_ms: i64) {
+        let wall = &self.clocks[VICTIM];
+        while let ms = wall.0.load(Ordering::SeqCst)
+            && ms != to_ms
+        {
+            wall.set(ms + (to_ms - ms).clamp(-100, 100));
+            self.node(VICTIM).clock().physical();
+        }
+    }
+
+    /// Asserts that the victim has stored no time from its wall clock's jump.
+    fn assert_bound_is_near(&self) {
+        let stored = crate::node::identity::load_clock_bound(&*self.disks[VICTIM].log);
+        assert!(stored < SystemClock.now().bound_after(LIMIT), "{stored:?}");
     }
 
     /// Moves the leadership of the rows to the victim.
@@ -71,14 +89,14 @@ async fn clock_of(node: &Node) -> pb::ClockState {
     node.status(false).await.clock.expect("it says how its clock is")
 }
 
-/// The victim's clock jumps out of bounds and back, forwards and backwards.
+/// The victim's clock drifts out of bounds and back, forwards and backwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_clock_is_off_gives_its_leads_up_says_so_and_leads_again_when_it_is_well() {
     let cluster = Cluster::start(3).await;
     let victim = cluster.node(VICTIM);
     for ms in [1000, -1000] {
         cluster.lead_at_the_victim().await;
-        cluster.clocks[VICTIM].set(ms);
+        cluster.drift(ms);
         let says = until("the victim says that its clock is off", || async {
             Some(clock_of(&victim).await).filter(|clock| clock.refuses)
         })
@@ -95,7 +113,7 @@ async fn a_node_whose_clock_is_off_gives_its_leads_up_says_so_and_leads_again_wh
         assert!(seen.refused && seen.measured, "{seen:?}");
         assert!((seen.offset_us - ms * 1000).abs() < 100_000, "{seen:?}");
         assert!(victim.led().is_empty(), "it got a lead while its clock is off");
-        cluster.clocks[VICTIM].set(0);
+        cluster.drift(0);
         until("the victim is well", || async {
             (victim.clock().standing() == Standing::Agrees).then_some(())
         })
@@ -104,6 +122,83 @@ async fn a_node_whose_clock_is_off_gives_its_leads_up_says_so_and_leads_again_wh
     }
     cluster.lead_at_the_victim().await;
     drop(victim);
+    cluster.stop().await;
+}
+
+/// Rule T5.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_jump_of_one_wall_clock_is_neither_used_nor_stored() {
+    let cluster = Cluster::start(3).await;
+    let victim = cluster.node(VICTIM);
+    cluster.lead_at_the_victim().await;
+    for ms in [HOUR_MS, -HOUR_MS, 0] {
+        cluster.clocks[VICTIM].set(ms);
+        assert_eq!((victim.time.time().wall_ahead_us as f64 / 6e7).round(), (ms / 60_000) as f64);
+        until("a commit", || async { cluster.commit(&key("a"), b"1").await.ok() }).await;
+        victim.write_clock_bound().await;
+        cluster.assert_bound_is_near();
+        assert_eq!(victim.clock().times_off(), 0);
+    }
+    drop(victim);
+    cluster.stop().await;
+}
+
+/// Rule T5.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_starts_with_a_wrong_clock_comes_back() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.kill(VICTIM).await;
+    cluster.clocks[VICTIM].set(-HOUR_MS);
+    cluster.open(VICTIM, Start::Restart).await;
+    cluster.lead_at_the_victim().await;
+    cluster.kill(VICTIM).await;
+
+    cluster.clocks[VICTIM].set(HOUR_MS);
+    cluster.open(VICTIM, Start::Restart).await;
+    let victim = cluster.node(VICTIM);
+    until("it says that its clock is off", || async {
+        clock_of(&victim).await.refuses.then_some(())
+    })
+    .await;
+    victim.write_clock_bound().await;
+    cluster.clocks[VICTIM].set(0);
+    tokio::time::timeout(LIMIT, victim.restarts()).await.expect("it asks for a restart");
+    victim.shutdown().await;
+    cluster.assert_bound_is_near();
+    drop(victim);
+    cluster.kill(VICTIM).await;
+    cluster.open(VICTIM, Start::Restart).await;
+    cluster.lead_at_the_victim().await;
+    cluster.stop().await;
+}
+
+/// Rule T5: the nodes go on from the time of their data, and a new one adopts it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_whose_data_is_ahead_restarts_and_grows() {
+    let mut cluster = Cluster::empty(3);
+    cluster.clocks[0].set(HOUR_MS);
+    cluster.open(0, Start::Bootstrap).await;
+    until("the first node's time is confirmed", || async {
+        (!cluster.node(0).time.time().is_unconfirmed).then_some(())
+    })
+    .await;
+    cluster.clocks[0].set(0);
+    for i in 1..3 {
+        cluster.open(i, Start::Join(Vec::new())).await;
+    }
+    cluster.wait_for_replicas(3).await;
+    cluster.wait_until_followers_agree().await;
+    let commit = async |cluster: &Cluster| {
+        until("a commit", || async { cluster.commit(&key("a"), b"1").await.ok() }).await
+    };
+    let before = commit(&cluster).await;
+    for i in 0..3 {
+        cluster.kill(i).await;
+    }
+    for i in 0..3 {
+        cluster.open(i, Start::Restart).await;
+    }
+    assert!(commit(&cluster).await > before);
     cluster.stop().await;
 }
 
