@@ -67,6 +67,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The clock is too far from the other nodes' clocks."}
+      - alert: QuorateWallClockWrong
+        expr: abs(quorate_shard_clock_wall_ahead_seconds) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The wall clock differs from the time that the node uses."}
       - alert: QuorateInconsistency
         expr: increase(quorate_inconsistencies_total[1h]) > 0
         for: 0m

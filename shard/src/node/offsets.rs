@@ -47,7 +47,7 @@ impl Offset {
 /// What a node reports about its time (rule T5).
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Time {
-    /// Its wall clock minus its time.
+    /// The node's wall clock minus its time.
     pub wall_ahead_us: i64,
     /// No range has accepted its time since its start.
     pub is_unconfirmed: bool,

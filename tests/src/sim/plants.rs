@@ -548,7 +548,7 @@ fn of_jobs() -> [Plant; 3] {
 }
 
 /// The plants that let local trouble spread.
-fn of_local_trouble() -> [Plant; 4] {
+fn of_local_trouble() -> [Plant; 5] {
     use super::scenario::Fault::{LargeRow, MissedFence};
     // A safe point would refuse the late commit as well.
     let keeping = Storage { gc_window_ms: Some(600_000), ..Storage::default() };
@@ -562,6 +562,12 @@ fn of_local_trouble() -> [Plant; 4] {
             "L10",
             &[Bug::CallsUnrelayed],
             Scenario::of_outages(&[Outage::BrokenLink]),
+        ),
+        plant(
+            "clock-jump-believed",
+            "T5",
+            &[Bug::ClockJumpBelieved],
+            Scenario::of_outages(&[Outage::ClockJump]),
         ),
     ]
 }
