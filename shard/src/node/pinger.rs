@@ -275,15 +275,15 @@ impl Node {
 
     /// For each range led here, those of these nodes that have a voting replica.
     pub(super) fn moves_to(&self, nodes: &[NodeId]) -> Vec<(RangeId, Vec<NodeId>)> {
+        let mut offered = std::collections::BTreeMap::<NodeId, usize>::new();
         let moves = self.led().into_iter().filter_map(|replica| {
             let replicas = replica.descriptor().replicas;
             let voter = |r: &&pb::Replica| r.role() == pb::ReplicaRole::Voter;
             let voters = replicas.iter().filter(voter).map(|r| NodeId(r.node_id));
             let mut fit: Vec<NodeId> = voters.filter(|node| nodes.contains(node)).collect();
-            // Not all of them to one.
-            let turn = usize::try_from(replica.range.0).unwrap_or(0);
-            let first = turn.checked_rem(fit.len())?;
-            fit.rotate_left(first);
+            // The first choice is the node that has been that least often.
+            fit.sort_by_key(|node| offered.get(node).copied());
+            *offered.entry(*fit.first()?).or_default() += 1;
             Some((replica.range, fit))
         });
         moves.collect()
