@@ -97,6 +97,16 @@ impl KvClient {
         write_all(self, vec![WriteOp::put(lease.clone(), Bytes::new())]).await.map(|()| lease)
     }
 
+    /// Ends the lease of this gateway, which stops, once its releases of locks have arrived.
+    ///
+    /// # Errors
+    /// Any error of a commit.
+    pub async fn give_up_table_locks(self: &Arc<Self>) -> SqlResult<()> {
+        self.releases.done().await;
+        let Some(lease) = self.table_locks.leases.current() else { return Ok(()) };
+        self.revoke_lease(&lease).await
+    }
+
     /// Ends a lease. What was committed under it lies below this node's clock afterwards.
     pub(super) async fn revoke_lease(self: &Arc<Self>, lease: &Bytes) -> SqlResult<()> {
         let txn = Txn::begin(self.clone(), true);

@@ -151,6 +151,11 @@ impl LockService {
         self.state.lock().settled_from = self.clock.monotonic() + time;
     }
 
+    /// Whether a commit of the node's previous incarnation may still be admitted.
+    pub fn awaits_earlier_commits(&self) -> bool {
+        self.clock.monotonic() < self.state.lock().settled_from
+    }
+
     /// Whether a node's gateway is known to be fenced off, or to have left the cluster.
     pub async fn is_fenced_off(&self, node: NodeId) -> bool {
         let Some(host) = self.host() else { return false };
@@ -226,7 +231,7 @@ impl LockService {
         let locks = requests.iter().map(|request| (request.tag, request.mode));
         locks.filter(excludes_writers).find(|lock| {
             self.host().is_some_and(|host| host.has_unsettled_commit(*lock))
-                || self.clock.monotonic() < self.state.lock().settled_from
+                || self.awaits_earlier_commits()
         })
     }
 

@@ -14,7 +14,7 @@
 //!
 //! Step 3 runs once for a node that stays away or has left: the node is marked beforehand, and is
 //! not asked while the mark exists (`fencing`). The cluster also takes that step on its own when a
-//! node has been silent for a while.
+//! node has been silent for a while. A node that stops cleanly needs no such step (rule N12).
 //!
 //! A pause alone would not suffice in step 3: an entry of a partitioned leader can be applied
 //! whenever its range regains a majority, however late.
@@ -85,7 +85,7 @@ impl Barrier {
     async fn unfenced(&self) -> Result<(Grantors, pb::ReportResponse), SqlError> {
         // Read first: a node joins these after the spans that its fence has missed are stored.
         let fenced_here = self.fenced.lock().clone();
-        let (report, Fences { nodes: fenced, missed }) =
+        let (report, Fences { nodes: fenced, missed, .. }) =
             futures::try_join!(self.cluster.report(), fencing::fences(&self.kv))?;
         let removed = &(&removed_nodes(&report) - &fenced_here) - &fenced;
         let members = &self.cluster.adopt_members(&report) - &fenced;
@@ -116,6 +116,12 @@ impl Barrier {
             answers.extend(asked.next().await);
         }
         silent.extend(members.iter().filter(|node| !answers[node]));
+        if silent.is_empty() {
+            return Ok((silent, missed, report));
+        }
+        // Rule N12: a node may have stopped between the list and the question.
+        let (Grantors { members, removed, missed, .. }, _) = Box::pin(self.unfenced()).await?;
+        silent.retain(|node| members.contains(node) || removed.contains(node));
         Ok((silent, missed, report))
     }
 
@@ -200,7 +206,7 @@ impl Barrier {
         if silent.is_empty() && !self.has_missed.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let Fences { nodes, missed } = fencing::fences(&self.kv).await?;
+        let Fences { nodes, missed, .. } = fencing::fences(&self.kv).await?;
         self.has_missed.store(!missed.is_empty(), Ordering::Relaxed);
         let silent = &silent - &nodes;
         if !silent.is_empty() {

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use quorate_kvclient::KvClient;
 use quorate_planner::catalog::ObjectId;
 
+use super::fencing;
 use crate::cluster::Cluster;
 use crate::config::{ABANDONED_AFTER, BUILDER_TIMEOUT};
 
@@ -77,7 +78,7 @@ impl Builds {
     /// Whether any gateway works on this id; `None` if none reports it but some do not answer.
     pub(crate) async fn is_built(&self, table: ObjectId) -> Option<bool> {
         let nodes = self.cluster.members().await.ok()?;
-        let asked = nodes.into_iter().map(|node| {
+        let asked = nodes.iter().copied().map(|node| {
             self.cluster.ask_barrier(node, quorate_proto::pb::BarrierRequest::default())
         });
         let answers = futures::future::join_all(asked).await;
@@ -87,6 +88,11 @@ impl Builds {
         if self.tables().contains(&table) || answers.iter().any(builds) {
             return Some(true);
         }
-        answers.iter().all(Option::is_some).then_some(false)
+        if answers.iter().all(Option::is_some) {
+            return Some(false);
+        }
+        let stopped = fencing::fences(&self.kv).await.ok()?.stopped;
+        let mut answers = nodes.iter().zip(answers);
+        answers.all(|(node, answer)| answer.is_some() || stopped.contains(node)).then_some(false)
     }
 }

@@ -26,7 +26,7 @@ use quorate_txn::keys::{SystemClass, table_prefix};
 use quorate_txn::long_leases;
 use tokio::sync::Notify;
 
-use super::fencing::FENCED;
+use super::fencing::{FENCED, stop_key};
 use super::past::PastCopies;
 use super::pin_table::PinTable;
 use super::reading::Committed;
@@ -161,7 +161,7 @@ impl CatalogStore {
     /// Serves the copy of a reference table, unless the table has changed since it was read.
     pub(super) fn serve(&self, copy: TableCopy) {
         let pins = self.pins.lock();
-        if is_valid(&copy, &pins.current.catalog) {
+        if !pins.is_given_up && is_valid(&copy, &pins.current.catalog) {
             self.kv.copies.insert(copy);
         }
     }
@@ -203,9 +203,17 @@ impl CatalogStore {
                 // A clock beyond its bound can put a commit below an earlier read.
                 copy = Committed::read(&txn).await?;
             }
+            // Rule N12: this follows the read, so a gateway never removes the mark of its own stop.
+            if self.pins.lock().is_given_up {
+                break;
+            }
             // Rule N5: while its mark exists, this gateway is not asked for barriers.
             if let Some((mark, value)) = mark.zip(values.last().cloned().flatten()) {
-                *knows_locks &= value != FENCED;
+                if value == FENCED {
+                    *knows_locks = false;
+                    self.kv.table_locks.wait_for_earlier_commits(Duration::ZERO);
+                }
+                txn.write(WriteOp::delete(stop_key(&mark)))?;
                 txn.write(WriteOp::delete(mark))?;
                 txn.commit_writes().await?;
             } else if !*knows_locks {
@@ -228,13 +236,35 @@ impl CatalogStore {
         Ok(())
     }
 
+    /// Ends the lease for good. Returns when no commit that began under it, or in an earlier
+    /// incarnation of the node, can be admitted any more (rule N12).
+    pub(super) async fn give_up_lease(&self) {
+        self.pins.lock().is_given_up = true;
+        self.kv.copies.renew(|_| false, Duration::ZERO);
+        // A running refresh may be removing an earlier mark.
+        drop(self.refreshing.lock().await);
+        while self.has_unsettled_commit() && !Bug::FencedBeforeSettled.is_injected() {
+            runtime::pause(BARRIER_POLL_INTERVAL).await;
+        }
+    }
+
+    fn has_unsettled_commit(&self) -> bool {
+        self.kv.table_locks.awaits_earlier_commits()
+            || self.pins.lock().open.values().any(|pin| pin.is_committing)
+    }
+
+    /// Whether the catalog has been read at least once.
+    pub fn is_loaded(&self) -> bool {
+        self.pins.lock().is_loaded()
+    }
+
     /// Waits for the first refresh. Until then the store knows no table, which must not look like
     /// an empty database.
     ///
     /// # Errors
     /// The stored catalog could not be read.
     pub async fn first_read(&self) -> Result<(), SqlError> {
-        if !self.pins.lock().is_loaded() {
+        if !self.is_loaded() {
             self.refresh().await?;
         }
         Ok(())

@@ -4,6 +4,9 @@
 //! read while the mark existed. It deletes the mark and reads again. So once its leases from before
 //! the mark are fenced off, schema changes can skip it for as long as the mark stays.
 //!
+//! A gateway that stops cleanly writes the mark itself, and no lease has to be waited out (rule
+//! N12).
+//!
 //! A range that a fence has not reached gets a row in the same class, which outlives the mark (rule
 //! N9).
 
@@ -12,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kvclient::internal::write_all;
+use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::runtime;
 use quorate_kvclient::table_locks::MissedFence;
 use quorate_kvclient::{KvClient, Txn};
@@ -20,11 +24,19 @@ use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::keys::{SystemClass, system_key, system_prefix};
 
-use super::catalog::mark_key;
+use super::catalog::{CatalogStore, mark_key};
 
 /// The value of a mark whose gateway is fenced off. Until then the value is a random number that
 /// distinguishes it from later marks.
 pub(super) const FENCED: &[u8] = b"fenced";
+
+/// The value of the row that accompanies the mark of a gateway that has stopped cleanly.
+const STOPPED: &[u8] = b"stopped";
+
+/// The key of that row.
+pub(super) fn stop_key(mark_key: &[u8]) -> Bytes {
+    [mark_key, STOPPED].concat().into()
+}
 
 /// The stored marks by node.
 pub type Marks = BTreeMap<NodeId, Bytes>;
@@ -47,6 +59,8 @@ fn missed_key(missed: &MissedFence) -> Bytes {
 pub struct Fences {
     /// The nodes that cannot commit before they have read the catalog again.
     pub nodes: BTreeSet<NodeId>,
+    /// The nodes among them that have stopped cleanly, and so have no work in progress.
+    pub stopped: BTreeSet<NodeId>,
     /// The keys on which their earlier commits may still be applied.
     pub missed: Vec<MissedFence>,
 }
@@ -58,6 +72,7 @@ pub async fn fences(kv: &Arc<KvClient>) -> Result<Fences, SqlError> {
     let prefix = system_prefix(SystemClass::AbsentGateways);
     for (key, value) in txn.scan_all(Span::of_prefix(prefix.clone())).await? {
         let rest = &key[prefix.len()..];
+        let node = rest.first_chunk().map(|id| NodeId(u64::from_be_bytes(*id)));
         if let Some((floor, start)) =
             rest.strip_prefix(&[MISSED]).and_then(<[u8]>::split_first_chunk)
         {
@@ -65,9 +80,12 @@ pub async fn fences(kv: &Arc<KvClient>) -> Result<Fences, SqlError> {
             let floor = Timestamp(u64::from_be_bytes(*floor));
             fences.missed.push(MissedFence { start, end: value, floor });
         } else if value == FENCED {
-            fences.nodes.extend(rest.first_chunk().map(|id| NodeId(u64::from_be_bytes(*id))));
+            fences.nodes.extend(node);
+        } else if value == STOPPED {
+            fences.stopped.extend(node);
         }
     }
+    fences.stopped = &fences.stopped & &fences.nodes;
     Ok(fences)
 }
 
@@ -100,6 +118,20 @@ pub async fn mark(kv: &Arc<KvClient>, nodes: &BTreeSet<NodeId>) -> Result<Marks,
     }
     txn.commit_writes().await?;
     Ok(marks)
+}
+
+/// Fences off this gateway, which stops (rule N12). It commits under no catalog from now on.
+///
+/// The mark takes two steps, like that of a silent gateway. The next incarnation removes the result
+/// of the first, so a late copy of the second cannot fence it off.
+pub async fn fence_self(catalog: &CatalogStore) -> Result<(), SqlError> {
+    let kv = &catalog.kv;
+    let Some(node) = kv.sender().connector().this_node() else { return Ok(()) };
+    catalog.give_up_lease().await;
+    let nodes = BTreeSet::from([node]);
+    let marks = retrying_idempotent(|| mark(kv, &nodes)).await?;
+    retrying_idempotent(|| confirm(kv, &marks)).await?;
+    write_all(kv, vec![WriteOp::put(stop_key(&mark_key(node)), STOPPED)]).await
 }
 
 /// Records that everything begun before these marks is fenced off, for the marks that are

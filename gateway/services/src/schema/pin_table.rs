@@ -65,6 +65,8 @@ pub struct PinTable {
     spare_uses: BTreeSet<TableLock>,
     /// The end of each version's lease.
     good_until: BTreeMap<u64, Duration>,
+    /// The gateway stops, and no version has a lease any more (rule N12).
+    pub is_given_up: bool,
 }
 
 impl PinTable {
@@ -97,7 +99,8 @@ impl PinTable {
 
     /// Whether the lease of a copy's version is valid.
     pub fn is_good(&self, copy: &Committed, now: Duration) -> bool {
-        self.good_until.get(&copy.catalog.version()).is_some_and(|until| now <= *until)
+        !self.is_given_up
+            && self.good_until.get(&copy.catalog.version()).is_some_and(|until| now <= *until)
     }
 
     /// Whether the lease of the newest version is valid.
@@ -107,7 +110,7 @@ impl PinTable {
 
     /// The end of that lease, if it is valid.
     pub fn fresh_until(&self, now: Duration) -> Option<Duration> {
-        self.good_until.get(&self.current.catalog.version()).copied().filter(|until| now <= *until)
+        self.good_until.get(&self.current.catalog.version()).copied().filter(|_| self.is_fresh(now))
     }
 
     /// Takes a copy that was just read as the newest, and extends its lease. Returns `false` if a
