@@ -322,7 +322,7 @@ pub enum AdminCommand {
     Explain(Words),
     /// ALTER: range N relocate to NODE,…; range N transfer leader to NODE
     Alter(Words),
-    /// DRAIN: node N gives up leadership and gets no new replicas
+    /// DRAIN: node N gives up leadership and clients, and gets no new replicas
     Drain(Words),
     /// DECOMMISSION: node N [dry run] moves all its replicas away and leaves permanently
     Decommission(Words),

@@ -105,7 +105,8 @@ const SPILL: &str = "spill";
 /// A serving node.
 ///
 /// # Invariants
-/// * Dropping it stops nothing: call [`Serving::end_sessions`], then [`Serving::shut_down`].
+/// * Dropping it stops nothing: call [`Serving::retire`] or [`Serving::end_sessions`], then
+///   [`Serving::shut_down`].
 pub struct Serving {
     /// The node's storage.
     pub node: Arc<Node>,
@@ -115,7 +116,7 @@ pub struct Serving {
     /// The node's SQL side.
     pub gateway: Arc<Gateway>,
     rpc: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
-    duties: Duties,
+    duties: Option<Duties>,
     others: Vec<JoinHandle<()>>,
 }
 
@@ -147,6 +148,18 @@ async fn open(
         tracing::error!(%error, "the RPC server ended");
     }
     Ok(opened?)
+}
+
+/// Sends the clients away whenever the node is drained or decommissioned.
+async fn follow_standing(node: Arc<Node>, gateway: Arc<Gateway>) {
+    loop {
+        node.withdrawn().await;
+        tokio::select! {
+            () = gateway.drain() => node.reinstated().await,
+            () = node.reinstated() => {}
+        }
+        gateway.undrain();
+    }
 }
 
 impl Serving {
@@ -183,6 +196,8 @@ impl Serving {
         }
         crate::traces::name_node(node.id());
         let gateway = attach_gateway(&node, gc_window);
+        let watched = Arc::downgrade(&node);
+        gateway.watch_disk(move || watched.upgrade().is_some_and(|node| node.is_disk_hung()));
         let rpc = listeners.rpc.map(|listener| {
             let (stop, stopped) = oneshot::channel::<()>();
             let node = node.clone();
@@ -202,9 +217,10 @@ impl Serving {
         let serve =
             quorate_gateway::pg::serve(gateway.clone(), listeners.sql, listeners.sole_verifier);
         let sessions = process::spawn(serve);
-        let duties = Duties::start(&gateway);
+        let duties = Some(Duties::start(&gateway));
         let mut others =
             vec![process::spawn(quorate_gateway::monitor::rates::sample(gateway.clone()))];
+        others.push(process::spawn(follow_standing(node.clone(), gateway.clone())));
         if let Some(http) = http {
             let console = console.map(|config| quorate_console::routes(gateway.clone(), config));
             let probed = node.clone();
@@ -254,6 +270,15 @@ impl Serving {
         // A task that panicked has ended, too.
         let ended = async { drop(sessions.await) };
         self.gateway.end_sessions(ended).await;
+    }
+
+    /// Leaves a cluster that goes on, so that no client and no other node is held up: waits for the
+    /// load balancers, ends the sessions, and then gives up the leases (rule N12).
+    pub async fn retire(&mut self) {
+        self.gateway.announce_stop().await;
+        self.end_sessions().await;
+        self.duties = None;
+        self.gateway.give_up_leases().await;
     }
 
     /// Stops once its sessions have ended: leaders move away, everything is flushed.

@@ -8,7 +8,7 @@ use quorate_proto::tls::{self, Certs};
 use quorate_shard::disk::Reserve;
 use quorate_shard::engine::BlockCache;
 use quorate_shard::node::config::NodeConfig;
-use quorate_shard::node::{Newcomer, Start, Storage};
+use quorate_shard::node::{Newcomer, Node, Start, Storage};
 use tokio::net::TcpListener;
 
 use crate::clock;
@@ -188,28 +188,48 @@ async fn serve_until_stopped(
     mut serving: Serving,
     stopped: impl Future<Output = std::io::Result<()>>,
 ) -> Result<bool, ServeError> {
-    let (node, mut restarts) = (serving.node.clone(), false);
-    let failed = tokio::select! {
-        stopped = stopped => { stopped?; None }
-        why = node.failed() => Some(why),
-        () = node.restarts() => {
-            say!("node {} restarts, for a recovery or a corrected clock", node.id().0);
-            restarts = true;
-            None
+    let node = serving.node.clone();
+    let mut stopped = std::pin::pin!(stopped);
+    let outcome = tokio::select! {
+        signal = &mut stopped => {
+            signal?;
+            serving.retire().await;
+            Ok(false)
         }
-        () = node.left() => {
-            say!(
-                "node {} has left the cluster. To use the machine again, start it with an empty \
-                 folder and --join.",
-                node.id().0
-            );
-            None
+        why = node.failed() => {
+            serving.end_sessions().await;
+            Err(ServeError::Failed(why))
+        }
+        () = node.restarts() => {
+            say!("node {} restarts to apply a recovery", node.id().0);
+            serving.end_sessions().await;
+            Ok(true)
+        }
+        () = node.emptied() => {
+            serving.retire().await;
+            tokio::select! {
+                restarts = await_removal(&node) => Ok(restarts),
+                signal = &mut stopped => signal.map(|()| false).map_err(ServeError::from),
+                why = node.failed() => Err(ServeError::Failed(why)),
+            }
         }
     };
-    serving.end_sessions().await;
     serving.shut_down().await;
-    match failed {
-        Some(why) => Err(ServeError::Failed(why)),
-        None => Ok(restarts),
+    outcome
+}
+
+/// Waits until the cluster has removed a node that has retired. Returns whether the process must
+/// start again instead.
+async fn await_removal(node: &Node) -> bool {
+    let id = node.id().0;
+    let has_left = node.allow_removal().await;
+    if has_left {
+        say!(
+            "node {id} has left the cluster. To use the machine again, start it with an empty \
+             folder and --join."
+        );
+    } else {
+        say!("node {id} restarts, because it was recommissioned");
     }
+    !has_left
 }

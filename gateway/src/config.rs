@@ -87,6 +87,14 @@ pub const NOTIFICATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 // Shutdown
 
+/// A load balancer is assumed to check a node's health no more often than this.
+pub const BALANCER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest wait for load balancers. A whole stop stays below the minute that systemd and
+/// Compose allow it.
+pub const BALANCER_WAIT_MAX: Duration = Duration::from_secs(20);
+/// How long after a statement outside a block a session stays open. The statement may have been
+/// a pool's test of the connection, which the application then relies on.
+pub const SHUTDOWN_TESTED_GRACE: Duration = Duration::from_millis(100);
 /// How long open transactions may continue.
 pub const SHUTDOWN_TRANSACTIONS_GRACE: Duration = Duration::from_secs(3);
 /// How long interrupted or committed sessions get to send their last answer.

@@ -32,6 +32,7 @@ mod cron;
 pub mod duties;
 pub mod executor;
 mod expiry;
+mod health;
 pub mod monitor;
 pub mod notifications;
 pub mod pg;
@@ -124,6 +125,7 @@ pub struct Gateway {
     pub attempts: pg::login::Attempts,
     /// Signals the shutdown to sessions.
     pub stop: Stop,
+    health: health::Health,
     /// Latencies and errors of statements.
     pub metrics: monitor::metrics::SessionMetrics,
 }
@@ -179,6 +181,7 @@ impl Gateway {
             queue: session::queue::Queue::new(session::queueing::GatewayHost::new(&kv, &catalog)),
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
+            health: health::Health::default(),
             metrics: monitor::metrics::SessionMetrics::default(),
             kv,
             planner,

@@ -1,15 +1,18 @@
 //! The shutdown of a node's sessions. Idle sessions end first, the others after their transaction,
 //! or in the middle of it if that takes too long. A client whose commit is in progress receives its
-//! outcome.
+//! outcome. The gateway then gives up its leases (rule N12).
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_kvclient::runtime;
+use quorate_services::config::{CATALOG_LEASE, ROLL_CALL_RETRY_PAUSE};
+use quorate_services::schema::fencing;
 
 use crate::Gateway;
 use crate::config::{
@@ -34,6 +37,8 @@ pub enum Stage {
 #[derive(Debug, Default)]
 struct Shared {
     stage: AtomicU8,
+    /// How often a drain has asked the open sessions to end.
+    dismissals: AtomicU64,
     wakers: Mutex<BTreeMap<u64, Waker>>,
 }
 
@@ -50,7 +55,8 @@ pub struct Stop(Arc<Shared>);
 impl Stop {
     /// Subscribes a session to the shutdown.
     pub fn stopping(&self) -> Stopping {
-        Stopping { shared: self.0.clone(), listed: None }
+        let dismissals = self.0.dismissals.load(Ordering::SeqCst);
+        Stopping { shared: self.0.clone(), dismissals, listed: None }
     }
 
     /// Whether the shutdown has begun.
@@ -61,6 +67,16 @@ impl Stop {
     /// Advances to a stage. Stages never go back.
     fn reach(&self, stage: Stage) {
         self.0.stage.fetch_max(stage as u8, Ordering::SeqCst);
+        self.wake_all();
+    }
+
+    /// Has the sessions that are open now end between their transactions.
+    pub(crate) fn dismiss_sessions(&self) {
+        self.0.dismissals.fetch_add(1, Ordering::SeqCst);
+        self.wake_all();
+    }
+
+    fn wake_all(&self) {
         let wakers = self.0.wakers.lock().clone();
         wakers.into_values().for_each(Waker::wake);
     }
@@ -70,13 +86,15 @@ impl Stop {
 #[derive(Debug)]
 pub struct Stopping {
     shared: Arc<Shared>,
+    /// The dismissals from before the session.
+    dismissals: u64,
     /// The session's entry among the wakers.
     listed: Option<(u64, Waker)>,
 }
 
 impl Clone for Stopping {
     fn clone(&self) -> Self {
-        Self { shared: self.shared.clone(), listed: None }
+        Self { shared: self.shared.clone(), dismissals: self.dismissals, listed: None }
     }
 }
 
@@ -91,6 +109,21 @@ impl Drop for Stopping {
 impl Stopping {
     /// Returns when this stage is reached.
     pub async fn reached(&mut self, stage: Stage) {
+        self.until(|stopping| stopping.has_reached(stage)).await;
+    }
+
+    /// Returns when the session must end between its transactions.
+    pub async fn dismissed(&mut self) {
+        self.until(Self::is_dismissed).await;
+    }
+
+    /// Whether the session must end between its transactions.
+    pub fn is_dismissed(&self) -> bool {
+        self.has_reached(Stage::Draining)
+            || self.shared.dismissals.load(Ordering::SeqCst) > self.dismissals
+    }
+
+    async fn until(&mut self, holds: impl Fn(&Self) -> bool) {
         poll_fn(|cx| {
             if !self.listed.as_ref().is_some_and(|(_, known)| known.will_wake(cx.waker())) {
                 let mut wakers = self.shared.wakers.lock();
@@ -99,7 +132,7 @@ impl Stopping {
                 wakers.insert(id, cx.waker().clone());
                 self.listed = Some((id, cx.waker().clone()));
             }
-            if self.has_reached(stage) { Poll::Ready(()) } else { Poll::Pending }
+            if holds(self) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
@@ -135,6 +168,41 @@ impl Gateway {
             tracing::warn!("some transactions are left for others to finish");
         }
     }
+
+    /// Gives up the leases of the catalog and of table locks, so that no other node waits for this
+    /// one (rule N12). Call it when the sessions and the duties have ended. If it fails, the other
+    /// nodes fence this one off like any that is silent.
+    pub async fn give_up_leases(&self) {
+        if self.cluster.connector().nodes().len() == 1 || !self.catalog.is_loaded() {
+            return;
+        }
+        let give_up = Box::pin(async {
+            fencing::fence_self(&self.catalog).await?;
+            self.kv.give_up_table_locks().await
+        });
+        let attempt = async {
+            tokio::select! {
+                biased;
+                done = give_up => done.is_ok(),
+                () = self.majority_is_gone() => false,
+            }
+        };
+        if runtime::within(CATALOG_LEASE, attempt).await != Some(true) {
+            tracing::info!("the node stops without having given up its leases");
+        }
+    }
+
+    /// Returns when at most half of the nodes answer, as it is while a whole cluster stops.
+    async fn majority_is_gone(&self) {
+        loop {
+            runtime::pause(ROLL_CALL_RETRY_PAUSE).await;
+            let nodes = self.cluster.connector().nodes().into_iter();
+            let answers = join_all(nodes.map(|node| self.cluster.brief_status_of(node))).await;
+            if 2 * answers.iter().flatten().count() <= answers.len() {
+                return;
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -150,6 +218,17 @@ mod tests {
         stop.reach(Stage::Draining);
         assert!(stop.has_begun() && session.has_reached(Stage::Ending));
         assert!(!session.has_reached(Stage::Abandoned));
+    }
+
+    #[test]
+    fn a_drain_dismisses_only_the_sessions_that_are_open() {
+        let stop = Stop::default();
+        let earlier = stop.stopping();
+        stop.dismiss_sessions();
+        let later = stop.stopping();
+        assert!(earlier.clone().is_dismissed() && !later.is_dismissed() && !stop.has_begun());
+        stop.reach(Stage::Draining);
+        assert!(later.is_dismissed());
     }
 
     #[tokio::test]

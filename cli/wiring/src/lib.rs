@@ -80,6 +80,10 @@ impl GatewayHook for Hook {
         self.0.kv().report_advisory_locks()
     }
 
+    fn awaits_earlier_commits(&self) -> bool {
+        self.0.kv().table_locks.awaits_earlier_commits()
+    }
+
     fn oldest_read(&self) -> Option<Timestamp> {
         self.0.oldest_read()
     }

@@ -52,8 +52,8 @@ export function decommission(node) {
 }
 
 export function drain(node, leads) {
-  const text = `Other nodes take over the ranges that it leads: ${leads} now. It keeps its
-    replicas and gets no new ones, until it is recommissioned.`;
+  const text = `Other nodes take over the ranges that it leads: ${leads} now. Its sessions end.
+    It keeps its replicas and gets no new ones, until it is recommissioned.`;
   confirm(`Drain node ${node}`, html("p", {}, text), "Drain", "drain", { node });
 }
 

@@ -78,11 +78,14 @@ pub fn routes(
     why_not_ready: impl Fn() -> Option<&'static str> + Clone + Send + Sync + 'static,
     until_spare: impl Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static,
 ) -> Router {
-    let ready = async move |state| match why_not_ready() {
-        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
-        None => health(state).await.into_response(),
+    let healthy = async |peer: ConnectInfo<Peer>, shared: State<Shared>| {
+        health(shared.gateway.check_health(peer.address.ip()))
     };
-    let routes = Router::new().route("/health", get(health)).route("/health/ready", get(ready));
+    let ready = async move |peer: ConnectInfo<Peer>, shared: State<Shared>| {
+        let why_unhealthy = shared.gateway.check_health(peer.address.ip());
+        health(why_not_ready().or(why_unhealthy))
+    };
+    let routes = Router::new().route("/health", get(healthy)).route("/health/ready", get(ready));
     let stop = async move || {
         until_spare().await;
         "ok\n"
@@ -164,19 +167,11 @@ async fn guarded_metrics(
     Err((StatusCode::UNAUTHORIZED, why))
 }
 
-/// 200 while this node can run statements, 503 while it cannot reach the catalog, that is being
-/// upgraded, its clock is off, or it stops.
-async fn health(State(shared): State<Shared>) -> (StatusCode, &'static str) {
-    if shared.gateway.stop.has_begun() {
-        (StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down\n")
-    } else if shared.gateway.check_clock().is_err() {
-        (StatusCode::SERVICE_UNAVAILABLE, "the clock is off from most other nodes'\n")
-    } else if shared.gateway.catalog().check_open().is_err() {
-        (StatusCode::SERVICE_UNAVAILABLE, "the catalog is being upgraded\n")
-    } else if shared.gateway.catalog().is_fresh() {
-        (StatusCode::OK, "ok\n")
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "the catalog cannot be reached\n")
+/// 200 while this node should get new clients, otherwise 503 with the reason.
+fn health(why_not: Option<&str>) -> (StatusCode, String) {
+    match why_not {
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        None => (StatusCode::OK, String::from("ok\n")),
     }
 }
 

@@ -1,15 +1,19 @@
 //! The life of a connection: messages in order, one at a time, each a request to the session.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use pgwire::messages::PgWireFrontendMessage as Message;
+use quorate_kvclient::runtime;
 use quorate_planner::error::SqlError;
 use quorate_planner::types::binary::not_utf8;
 use quorate_replication::command::Command;
+use quorate_txn::clock::NodeClock;
 
 use super::wire::{Phase, Wire, WireError, decode};
 use super::{frequent, shape};
+use crate::config::SHUTDOWN_TESTED_GRACE;
 use crate::notifications::Listener;
 use crate::session::portals::{Failure, violation};
 use crate::session::queue::{Entry, Turn};
@@ -31,6 +35,9 @@ pub struct Connection {
     replicates: bool,
     /// The place among the node's running requests, until the connection waits for its client.
     turn: Option<Turn>,
+    /// The last wait for the client was within a transaction, or the session was already dismissed
+    /// then. If it is dismissed, it ends at its next wait outside a transaction, without a grace.
+    is_due: bool,
 }
 
 /// What ends a connection's wait.
@@ -50,10 +57,30 @@ async fn notified(listener: Option<Arc<Listener>>) {
     }
 }
 
+/// Waits until the node ends a session that waits for its client. One without a transaction is kept
+/// until a time.
+async fn sent_away(stopping: &mut Stopping, clock: &NodeClock, kept_until: Option<Duration>) {
+    let Some(kept_until) = kept_until else { return stopping.reached(Stage::Ending).await };
+    stopping.dismissed().await;
+    let left = kept_until.saturating_sub(clock.monotonic());
+    if !left.is_zero() {
+        Box::pin(runtime::pause(left)).await;
+    }
+}
+
 impl Connection {
     /// Creates the connection of an authenticated client.
     pub(super) fn new(wire: Wire, session: Session, stopping: Stopping, replicates: bool) -> Self {
-        Self { wire, session, stopping, skipping_to_sync: false, singly: 0, replicates, turn: None }
+        Self {
+            wire,
+            session,
+            stopping,
+            skipping_to_sync: false,
+            singly: 0,
+            replicates,
+            turn: None,
+            is_due: false,
+        }
     }
 
     /// Ends the session and returns its socket.
@@ -148,18 +175,21 @@ impl Connection {
         self.turn = None;
         let (idle, too_long) = self.session.idle_timeout().unzip();
         let has_transaction = self.session.has_transaction();
-        let ends_at = if has_transaction { Stage::Ending } else { Stage::Draining };
+        let clock = self.session.clock();
+        let grace = if self.is_due { Duration::ZERO } else { SHUTDOWN_TESTED_GRACE };
+        let kept_until = (!has_transaction).then(|| clock.monotonic() + grace);
+        self.is_due = has_transaction || self.stopping.is_dismissed();
         let listener = self.session.listener().filter(|_| !has_transaction);
         tokio::select! {
             biased;
             () = self.session.activity().ended() => Event::End(ended_by_another()),
+            () = sent_away(&mut self.stopping, clock, kept_until) => Event::End(node_stops()),
             received = self.wire.receive(Phase::Running) => match received {
                 Ok(()) => Event::Input,
                 Err(error) => Event::Frame(Err(error)),
             },
             () = notified(listener) => Event::Notification,
             () = passed(idle) => Event::End(too_long.unwrap_or_else(node_stops)),
-            () = self.stopping.reached(ends_at) => Event::End(node_stops()),
         }
     }
 

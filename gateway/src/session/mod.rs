@@ -51,6 +51,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::types::style;
 use quorate_proto::trace::{self, Instrument as _};
+use quorate_txn::clock::NodeClock;
 use statement_retry::Replay;
 use tokio::sync::Notify;
 use transaction_retry::ReplayLog;
@@ -66,6 +67,9 @@ use crate::monitor::activity::Activity;
 use crate::monitor::cancel::Registration;
 use crate::notifications::Listener;
 use crate::shutdown::{Stage, Stopping};
+
+/// The setting by which libpq recognizes a server that takes no writes.
+const STANDBY: &str = "in_hot_standby";
 
 /// A client's request.
 #[derive(Debug)]
@@ -137,6 +141,8 @@ pub struct Session {
     trace: Option<Box<spans::Trace>>,
     /// Counts only for a superuser.
     pass: queue::Pass,
+    /// The login has reported the node as a standby, and that is not yet taken back.
+    is_reported_standby: bool,
 }
 
 impl Session {
@@ -168,6 +174,7 @@ impl Session {
             may_be_followed: false,
             trace: None,
             pass: queue::Pass::default(),
+            is_reported_standby: false,
         }
     }
 
@@ -191,9 +198,22 @@ impl Session {
         &self.executor.client.activity
     }
 
-    /// The settings that are sent to the client at startup and when they change.
-    pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
-        self.executor.settings.reported()
+    /// The settings that are sent to the client at startup and when they change. A node that should
+    /// get no writers calls itself a standby, so that libpq tries the next host.
+    pub fn reported_settings(&mut self) -> Vec<(&'static str, String)> {
+        self.is_reported_standby = self.executor.gateway().is_standby();
+        let mut reported = self.executor.settings.reported();
+        for (name, value) in &mut reported {
+            if self.is_reported_standby && *name == STANDBY {
+                *value = String::from("on");
+            }
+        }
+        reported
+    }
+
+    /// The node's clock.
+    pub(crate) fn clock(&self) -> &NodeClock {
+        self.executor.gateway().kv().clock()
     }
 
     /// Sends the next portion of the received notifications to the client.
@@ -397,6 +417,10 @@ impl Session {
     /// Sends the pending notices and the changed settings.
     fn put_reports(&mut self, out: &mut impl Output) -> io::Result<()> {
         self.put_notices(out)?;
+        if self.is_reported_standby && !self.executor.gateway().is_standby() {
+            self.is_reported_standby = false;
+            out.put(Answer::Setting(STANDBY.into(), "off".into()))?;
+        }
         for (name, value) in self.executor.take_reported_settings() {
             out.put(Answer::Setting(name, value))?;
         }
@@ -466,7 +490,7 @@ impl Session {
             can_repeat: _, retried_since: _, is_text: _, in_list: _, keeps_deadline: _,
             is_tentative: _, is_before_sync: _, may_be_followed: _, trace: _,
             // These belong to the connection.
-            cancelled: _, stopping: _, pass: _,
+            cancelled: _, stopping: _, pass: _, is_reported_standby: _,
         } = self;
         portals.deallocate(None);
         executor.listed.remove(None);

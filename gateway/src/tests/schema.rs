@@ -237,6 +237,65 @@ async fn a_gateway_that_is_fenced_off_is_not_asked_until_it_is_back() {
     assert!(!is_asked_after_its_absence().await, "the planted mistake is found");
 }
 
+/// N12
+#[tokio::test]
+async fn a_gateway_that_has_stopped_commits_nothing_and_is_not_waited_for() {
+    let cluster = cluster(2, &[1, 2]);
+    let gateway = &cluster.gateway;
+    let kv = gateway.kv();
+    gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let other = gateway_of(2, &cluster.nodes, &[1], kv.clock().clone());
+    other.catalog().refresh().await.unwrap();
+    let pin = other.catalog().pin();
+    fencing::fence_self(other.catalog()).await.unwrap();
+    other.catalog().refresh().await.unwrap();
+    pin.begin_commit().unwrap_err();
+    assert!(other.is_standby());
+    assert_eq!(fencing::fences(kv).await.unwrap().stopped, [NodeId(2)].into());
+
+    cluster.nodes[&2].answers_barriers.store(false, Ordering::SeqCst);
+    let change = Box::pin(gateway.schema.change(ddl("alter table t add b int")));
+    runtime::within(CATALOG_LEASE, change).await.expect("no lease is waited out").unwrap();
+
+    let back = gateway_of(2, &cluster.nodes, &[1], kv.clock().clone());
+    back.kv().table_locks.wait_for_earlier_commits(Duration::from_secs(500));
+    back.catalog().refresh().await.unwrap();
+    assert!(!back.kv().table_locks.awaits_earlier_commits() && !back.is_standby());
+    let fences = fencing::fences(kv).await.unwrap();
+    assert!(fences.nodes.is_empty() && fences.stopped.is_empty());
+}
+
+/// Whether a gateway that stops is fenced off while the outcome of its commit is open.
+async fn is_fenced_beside_its_commit() -> bool {
+    let cluster = cluster(1, &[1]);
+    let store = cluster.gateway.catalog();
+    store.refresh().await.unwrap();
+    let pin = store.pin();
+    let txn = cluster.writer("a");
+    cluster.nodes[&1].hold_answers(Box::new(
+        |body| matches!(body, Body::Commit(commit) if commit.writes[0].key == "\x03a"),
+    ));
+    let commit = cluster.gateway.commit(&txn, &pin, None);
+    assert!(runtime::within(Duration::from_millis(200), commit).await.is_none());
+    drop(pin);
+    let mut stop = Box::pin(fencing::fence_self(store));
+    let is_early = runtime::within(NOT_YET, &mut stop).await.is_some();
+    cluster.nodes[&1].release();
+    if !is_early {
+        stop.await.unwrap();
+    }
+    assert_eq!(fencing::fences(cluster.gateway.kv()).await.unwrap().nodes, [NodeId(1)].into());
+    is_early
+}
+
+/// N12
+#[tokio::test]
+async fn a_gateway_that_stops_is_fenced_off_only_when_its_commits_are_settled() {
+    assert!(!is_fenced_beside_its_commit().await);
+    Bug::FencedBeforeSettled.inject();
+    assert!(is_fenced_beside_its_commit().await, "the planted mistake is found");
+}
+
 /// N5: the node got new leases after the first mark, which the fence for that mark does not end.
 #[tokio::test]
 async fn a_fence_does_not_count_for_a_later_mark() {

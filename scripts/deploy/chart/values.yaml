@@ -25,7 +25,8 @@ resources:
 # How long a restarted node has to be ready before the next one stops.
 minReadySeconds: 30
 
-# How long a deleted pod may take to stop. It waits while some range needs it for its majority.
+# How long a deleted pod may take to stop. It waits while some range needs it for its majority,
+# and then needs up to a minute.
 stopSeconds: 600
 
 clusterDomain: cluster.local

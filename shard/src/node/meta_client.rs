@@ -415,7 +415,10 @@ impl Node {
         let reporter = request.node.as_ref().map_or(0, |node| node.node_id);
         self.moves.lock().add_past(request.past_moves);
         if let Some(node) = request.node.filter(|node| node.node_id != 0) {
-            let full_at = request.disk_full.then(|| self.ranges.clock.monotonic());
+            let now = self.ranges.clock.monotonic();
+            let full_at = request.disk_full.then_some(now);
+            let delays_at = request.delays_removal.then_some(now);
+            self.moves.lock().record_delay(NodeId(node.node_id), delays_at);
             self.moves.lock().record_report(NodeId(node.node_id), &request.sizes, full_at);
             if !self.is_registered(&node)? {
                 // The node already has a folder that its release can open.

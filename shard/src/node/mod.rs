@@ -161,6 +161,11 @@ pub trait GatewayHook: Send + Sync {
         Vec::new()
     }
 
+    /// Whether a commit of the node's previous incarnation may still be admitted.
+    fn awaits_earlier_commits(&self) -> bool {
+        true
+    }
+
     /// The oldest read timestamp of the running transactions of this node's gateway.
     fn oldest_read(&self) -> Option<Timestamp> {
         None
@@ -325,11 +330,6 @@ impl Node {
                 return String::from("the node is gone");
             }
         }
-    }
-
-    /// Waits until the node has left the cluster: all it had is elsewhere.
-    pub async fn left(&self) {
-        self.membership.left().await;
     }
 
     /// The information that the node advertises.

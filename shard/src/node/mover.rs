@@ -37,6 +37,8 @@ pub(crate) struct Moves {
     sizes: HashMap<RangeId, pb::RangeSize>,
     /// Since when each node has reported a full disk.
     full: BTreeMap<NodeId, Duration>,
+    /// The time of each node's last report, if that asked to delay its removal.
+    delays: BTreeMap<NodeId, Option<Duration>>,
     running: BTreeMap<RangeId, (Move, pb::RangeMove)>,
     /// Ranges that are merging others, with the move reported for each.
     merging: BTreeMap<RangeId, pb::RangeMove>,
@@ -94,6 +96,18 @@ impl Moves {
         } else {
             self.full.remove(&node);
         }
+    }
+
+    /// Notes whether a node's report asks to delay its removal, with the current time if so.
+    pub fn record_delay(&mut self, node: NodeId, at: Option<Duration>) {
+        self.delays.insert(node, at);
+    }
+
+    /// Whether a node may still be ending its sessions (rule N12). That is assumed until its first
+    /// report, but not of a node whose reports have ceased.
+    fn delays_removal(&self, node: NodeId, now: Duration) -> bool {
+        let at = self.delays.get(&node).copied().unwrap_or(self.awaited_since(node));
+        at.is_some_and(|at| now < at + STEP_TIMEOUT)
     }
 
     /// Removes the past moves, which go to the next leader of the meta range.
@@ -239,6 +253,7 @@ impl Node {
             moves.sizes.clear();
             moves.sums = None;
             moves.full.clear();
+            moves.delays.clear();
             return;
         }
         self.moves.lock().since.get_or_insert(self.ranges.clock.monotonic());
@@ -493,11 +508,15 @@ impl Node {
 
     // ------------------------------------------------------------ standings
 
-    /// A node that leaves and has no replicas any more is removed.
+    /// Removes the leaving nodes that have neither replicas nor sessions any more.
     async fn remove_departed(&self) {
         let Ok(nodes) = self.stored_nodes() else { return };
         let leaving = nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Leaving);
-        let leaving: Vec<u64> = leaving.map(|node| node.node_id).collect();
+        let now = self.ranges.clock.monotonic();
+        let is_awaited =
+            |node| self.silent_for(node) < LIVE_FOR && self.moves.lock().delays_removal(node, now);
+        let leaving: Vec<u64> =
+            leaving.map(|node| node.node_id).filter(|id| !is_awaited(NodeId(*id))).collect();
         if leaving.is_empty() {
             return;
         }

@@ -84,7 +84,9 @@ impl Node {
     ) -> pb::ReportRequest {
         let node = Some(self.info());
         let disk_full = self.disk_is_full();
-        let mut request = pb::ReportRequest { node, disk_full, ..Default::default() };
+        let delays_removal = self.membership.delays_removal();
+        let mut request =
+            pb::ReportRequest { node, disk_full, delays_removal, ..Default::default() };
         let now = self.ranges.clock.monotonic();
         for replica in replicas {
             if !replica.serves() {
@@ -121,8 +123,8 @@ impl Node {
         match self.at_meta(Ask::Report(request), false, Instant::now() + STEP_TIMEOUT).await {
             Ok(Answer::Report(answer)) => {
                 self.observe_format(answer.format, answer.origin_format);
+                self.membership.update(self.id(), &answer);
                 *self.loads.lock() = answer.loads;
-                self.membership.update(self.id(), &answer.nodes);
                 self.learn(&answer.nodes).await;
                 Some(answer.led_digest)
             }

@@ -354,7 +354,12 @@ impl Node {
     /// How much longer other nodes may admit the writes of this node's previous incarnation.
     pub fn earlier_calls_live_for(&self) -> Duration {
         let alive = self.ranges.clock.monotonic().saturating_sub(self.started);
-        if self.restarted { OWN_CALLS_LIVE.saturating_sub(alive) } else { Duration::ZERO }
+        let is_settled = self.gateway.get().is_some_and(|hook| !hook.awaits_earlier_commits());
+        if self.restarted && !is_settled {
+            OWN_CALLS_LIVE.saturating_sub(alive)
+        } else {
+            Duration::ZERO
+        }
     }
 
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> Answer {

@@ -237,13 +237,23 @@ impl Machine {
         let gateway = quorate_wiring::attach_gateway(&node, SAFE_POINT_LAG);
         gateway.kv().large.set_limits(self.habits.limits);
         gateway.kv().followers.ask_for(self.habits.follower_read_age);
-        let duties = Duties::start(&gateway);
-        let up = Up { life: life.clone(), node: node.clone(), gateway, format_max };
+        let mut duties = Some(Duties::start(&gateway));
+        let up =
+            Up { life: life.clone(), node: node.clone(), gateway: gateway.clone(), format_max };
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));
         let leaves = async {
-            let left = runtime::unless(node.restarts(), node.left());
-            if runtime::unless(life.leave.cancelled(), left).await.flatten().is_some() {
+            let planned = runtime::unless(life.leave.cancelled(), node.emptied());
+            let Some(emptied) = runtime::unless(node.restarts(), planned).await else { return };
+            // Clients are not sent away here, so their transactions meet rule N12.
+            gateway.end_sessions(async {}).await;
+            duties = None;
+            Box::pin(gateway.give_up_leases()).await;
+            if emptied.is_none() {
+                return;
+            }
+            self.state.lock().up = None;
+            if runtime::unless(life.leave.cancelled(), node.allow_removal()).await == Some(true) {
                 self.trace.event(format_args!("m{} has left the cluster", self.number));
                 self.state.lock().has_left = true;
             }

@@ -1,15 +1,16 @@
-//! SIGTERM while clients work: open transactions may finish, no locks remain, and no client can
-//! delay the shutdown.
+//! SIGTERM, a drain or a decommission while clients work: open transactions may finish, no locks
+//! remain, and no client can delay the shutdown.
 
 use std::time::Duration;
 
 use quorate_tests::bank::{self, Bank, connect, sqlstate};
-use quorate_tests::cluster::{Cluster, Demo};
+use quorate_tests::cluster::{Cluster, Demo, Options};
 use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until_async};
 use quorate_tests::wire::{Mode, Url, WireClient, message, put_cstr};
 
 use crate::crash::audited;
+use crate::security::{Shown, http};
 
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -46,10 +47,58 @@ async fn is_told_to_go(client: &mut WireClient) -> bool {
 /// Sends SIGTERM and waits until the node refuses new connections.
 async fn told_to_stop(cluster: &Cluster, node: usize) {
     assert!(signal(cluster.pid(node), "TERM"));
+    until_refusing(cluster, node).await;
+}
+
+async fn until_refusing(cluster: &Cluster, node: usize) {
     wait_until_async("new clients are told that the node stops", PATIENCE, async || {
         connect(&cluster.url(node)).await.is_err_and(|error| sqlstate(&error) == "57P03")
     })
     .await;
+}
+
+/// Whether a login at this node makes libpq try the next host for `read-write`.
+async fn is_standby(url: &str) -> bool {
+    let (_, login) = tokio_postgres::connect(url, tokio_postgres::NoTls).await.expect("it admits");
+    login.parameter("in_hot_standby") == Some("on")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_and_a_decommission_end_sessions_between_their_transactions() {
+    let _permit = permit::light().await;
+    let mut options = Options::replicated(2, 1);
+    options.args.extend(["--http-addr", "127.0.0.1:0"].map(String::from));
+    let cluster = Cluster::start(options).await;
+    let has_page = async || cluster.said(1).contains("http: http://");
+    wait_until_async("it names its address", PATIENCE, has_page).await;
+    let said = cluster.said(1);
+    let addr = said.lines().find_map(|line| line.strip_prefix("http: http://")).expect("its page");
+    let health = async || http(addr.trim_end_matches('/'), "/health", Shown::Plain).await;
+    let url = cluster.url(1);
+    let mut operator = wire(&cluster.url(0)).await;
+    run(&mut operator, "CREATE TABLE t (k int4 PRIMARY KEY)").await;
+    let mut idle = wire(&url).await;
+    let mut busy = wire(&url).await;
+    run(&mut busy, "BEGIN; INSERT INTO t VALUES (1)").await;
+    run(&mut operator, "DRAIN NODE 2").await;
+    assert!(is_told_to_go(&mut idle).await);
+    run(&mut busy, "COMMIT").await;
+    assert!(is_told_to_go(&mut busy).await);
+    assert_eq!((health().await, is_standby(&url).await), (Some(503), true));
+
+    run(&mut operator, "RECOMMISSION NODE 2").await;
+    let serves = async || health().await == Some(200) && !is_standby(&url).await;
+    wait_until_async("it serves again", PATIENCE, serves).await;
+    let mut busy = wire(&url).await;
+    run(&mut busy, "BEGIN; INSERT INTO t VALUES (2)").await;
+    run(&mut operator, "DECOMMISSION NODE 2").await;
+    until_refusing(&cluster, 1).await;
+    run(&mut busy, "COMMIT").await;
+    assert!(is_told_to_go(&mut busy).await);
+    let has_left = async || cluster.said(1).contains("node 2 has left the cluster");
+    wait_until_async("it is removed", PATIENCE, has_left).await;
+    run(&mut operator, "ALTER TABLE t ADD v int4").await;
+    assert!(!cluster.said(0).contains("fences it off"), "{}", cluster.said(0));
 }
 
 async fn with_table() -> Cluster {
@@ -86,6 +135,8 @@ async fn an_open_transaction_may_end_and_an_idle_one_leaves_no_lock() {
     let rows = other.query("SELECT v FROM t ORDER BY k", &[]).await.expect("node 1 answers");
     let values: Vec<i32> = rows.iter().map(|row| row.get(0)).collect();
     assert_eq!(values, [1, 0, 0]);
+    other.batch_execute("TRUNCATE t").await.expect("node 1 answers");
+    assert!(!cluster.said(0).contains("fences it off"), "{}", cluster.said(0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

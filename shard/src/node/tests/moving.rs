@@ -156,7 +156,8 @@ async fn a_node_that_leaves_gives_all_away_and_ends() {
     let answer = cluster.ask_to_be(leaving, pb::NodeStanding::Leaving).await;
     let node_response::Body::Standing(answer) = answer else { panic!("{answer:?}") };
     assert!(answer.obstacles.is_empty(), "{answer:?}");
-    tokio::time::timeout(LIMIT, leader.left()).await.expect("it is told");
+    tokio::time::timeout(LIMIT, leader.emptied()).await.expect("its replicas move");
+    assert_eq!(tokio::time::timeout(LIMIT, leader.allow_removal()).await, Ok(true));
     until("the others refuse its gateway", || async {
         let call = pb::Call { from_node: leaving, ..cluster.make_call(Vec::new()) };
         let other = cluster.live().find(|node| node.id().0 != leaving)?.clone();
