@@ -201,7 +201,7 @@ async fn serve_until_stopped(
             Err(ServeError::Failed(why))
         }
         () = node.restarts() => {
-            say!("node {} restarts to apply a recovery", node.id().0);
+            say!("node {} restarts, for a recovery or a corrected clock", node.id().0);
             serving.end_sessions().await;
             Ok(true)
         }

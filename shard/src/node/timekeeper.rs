@@ -117,10 +117,11 @@ impl Node {
         if self.takes_part() {
             return true;
         }
+        // Not `led`, which is empty until the bound has risen.
+        let leads = || self.ranges.replicas().iter().any(|replica| replica.group.lease().leader);
         self.time.is_compared.load(Ordering::SeqCst)
             && !matches!(self.ranges.clock.standing(), Standing::Off { .. })
-            && (!self.led().is_empty()
-                || self.ranges.replica_count() == 0 && !self.live().is_empty())
+            && (leads() || self.ranges.replica_count() == 0 && !self.live().is_empty())
     }
 
     /// Rule T3: durable first, used then. The same write persists what rule N1 has observed.

@@ -172,6 +172,21 @@ async fn a_node_that_starts_with_a_wrong_clock_comes_back() {
     cluster.stop().await;
 }
 
+/// Rule T5: no other node can accept its time, as after a recovery.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_node_that_shares_no_range_serves_without_its_peers() {
+    let mut cluster = Cluster::start(1).await;
+    let node = cluster.node(0);
+    let peer = pb::NodeInfo { node_id: 2, ..node.info() };
+    node.learn(&[peer]).await;
+    node.shutdown().await;
+    drop(node);
+    cluster.kill(0).await;
+    cluster.open(0, Start::Restart).await;
+    cluster.serving(FIRST_DB_RANGE).await;
+    cluster.stop().await;
+}
+
 /// Rule T5: the nodes go on from the time of their data, and a new one adopts it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_whose_data_is_ahead_restarts_and_grows() {
