@@ -59,7 +59,7 @@ impl SpillFile for Guarded<Arc<dyn SpillFile>> {
 impl Write for Guarded<Box<dyn SpillWriter>> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         quorate_spill::check_disk(bytes.len() as u64).map_err(io::Error::other)?;
-        blocking(|| self.0.write(bytes))
+        self.0.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

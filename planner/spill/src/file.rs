@@ -36,7 +36,8 @@ impl Extent {
     /// Writes a block, unless the disk would fall below its reserve.
     pub fn write(file: &File, offset: u64, block: &[u8]) -> SqlResult<Self> {
         crate::check_disk(block.len() as u64)?;
-        blocking(|| file.write_all_at(block, offset)).map_err(|error| failed(&error))?;
+        // Not `blocking`: a task that changes threads at each block fills the heap of every one.
+        file.write_all_at(block, offset).map_err(|error| failed(&error))?;
         Ok(Self { offset, len: block.len(), checksum: crc32fast::hash(block) })
     }
 
