@@ -47,6 +47,8 @@ pub struct Habits {
     pub fills_up: bool,
     /// The disk fills up by what is written to it.
     pub is_small: bool,
+    /// Replicas of each range.
+    pub copies: usize,
     /// The node has its region as its locality.
     pub has_locality: bool,
     /// The sizes at which transactions spill and commit in parts.
@@ -500,6 +502,7 @@ mod tests {
         let dir = dir.path().join("m1");
         let habits = Habits {
             is_small: false,
+            copies: 3,
             has_locality: false,
             format_max: None,
             limits: Limits::default(),

@@ -73,6 +73,8 @@ struct State {
     address: usize,
     /// The machine's node has left the cluster, and is not started again.
     has_left: bool,
+    /// The node is not started again for now.
+    is_kept_down: bool,
 }
 
 impl Machine {
@@ -95,6 +97,7 @@ impl Machine {
             copy: None,
             address: number,
             has_left: false,
+            is_kept_down: false,
         };
         Arc::new(Self {
             number,
@@ -151,7 +154,19 @@ impl Machine {
                 state.rng.random_range(DOWN_MIN_MS..most)
             };
             runtime::pause(Duration::from_millis(down_ms)).await;
+            while self.is_kept_down() {
+                runtime::pause(Duration::from_millis(DOWN_MAX_MS)).await;
+            }
         }
+    }
+
+    /// While this is set, a node that has ended is not started again.
+    pub fn keep_down(&self, is_kept_down: bool) {
+        self.state.lock().is_kept_down = is_kept_down;
+    }
+
+    fn is_kept_down(&self) -> bool {
+        self.state.lock().is_kept_down
     }
 
     fn begin_life(&self) -> Arc<Life> {
@@ -289,6 +304,7 @@ impl Machine {
         );
         config.network = Network::InProcess(self.net.endpoint(life.clone()));
         config.seed = Some(self.state.lock().rng.random());
+        config.replication_factor = self.habits.copies;
         config.gc_window = self.habits.gc_window;
         config.free_space = self.space.clone().map(|space| space as _);
         if let Some(space) = life.space.clone() {

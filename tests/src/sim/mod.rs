@@ -19,10 +19,12 @@
 
 pub mod bank;
 pub mod bookings;
+mod budgets;
 pub mod checks;
 pub mod client;
 pub mod clock;
 mod comparisons;
+mod connections;
 pub mod constraints;
 mod counters;
 mod disaster;
@@ -47,9 +49,11 @@ mod missed_fences;
 pub mod moves;
 pub mod net;
 pub mod options;
+mod outages;
 mod owners;
 pub mod past;
 pub mod plants;
+mod probes;
 pub mod process;
 mod readers;
 mod references;

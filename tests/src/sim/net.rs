@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use prost::Message as _;
 use protobuf::Message as _;
+use quorate_proto::caller::TRAVEL_ALLOWANCE;
 use quorate_proto::client::Lane;
 use quorate_proto::{CallError, NodeId, NodeService, pb};
 use quorate_shard::node::Fabric;
@@ -27,10 +28,8 @@ use tokio::sync::{Notify, oneshot};
 
 use super::disk::Life;
 use super::trace::{Fnv, Trace};
-use super::{regions, runtime, system};
+use super::{connections, regions, runtime, system};
 
-/// Added to a call's own timeout, as the real client does.
-const TRAVEL_ALLOWANCE: Duration = Duration::from_millis(500);
 /// How late a call may arrive after its caller saw a broken connection.
 const LATE_MAX: Duration = Duration::from_secs(9);
 
@@ -201,6 +200,8 @@ struct Inner {
     present: BTreeMap<usize, Present>,
     machine_of: BTreeMap<NodeId, usize>,
     copies: u64,
+    /// Calls take the connections of [`connections`], which know no weather.
+    uses_connections: bool,
 }
 
 impl Inner {
@@ -269,6 +270,7 @@ impl Net {
             present: BTreeMap::new(),
             machine_of: BTreeMap::new(),
             copies: 0,
+            uses_connections: false,
         };
         Arc::new(Self { inner: Mutex::new(inner), news: Notify::new(), trace })
     }
@@ -276,6 +278,37 @@ impl Net {
     /// Changes the network conditions.
     pub fn set_weather(&self, weather: Weather) {
         self.inner.lock().weather = weather;
+    }
+
+    /// Lets calls run through the production client. To be set before a node starts.
+    pub fn use_connections(&self, uses_connections: bool) {
+        self.inner.lock().uses_connections = uses_connections;
+    }
+
+    pub(super) fn draw_delay(&self, from: usize, to: usize) -> Duration {
+        self.inner.lock().draw_delay(from, to)
+    }
+
+    pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.inner.lock().cut.contains(&(from, to))
+    }
+
+    /// For how long one of two machines is still paused.
+    pub(super) fn pause_left(&self, one: usize, other: usize) -> Option<Duration> {
+        let inner = self.inner.lock();
+        let until = inner.paused_until.get(&one).max(inner.paused_until.get(&other))?;
+        Some(until.saturating_sub(system::now())).filter(|left| !left.is_zero())
+    }
+
+    /// The incarnation that takes calls on a machine.
+    pub(super) fn listener(&self, machine: usize) -> Option<(Arc<Life>, Arc<dyn NodeService>)> {
+        let inner = self.inner.lock();
+        let present = inner.present.get(&machine).filter(|present| !present.life.is_over())?;
+        Some((present.life.clone(), present.service.upgrade()?))
+    }
+
+    pub(super) fn trace_call(&self, from: usize, to: usize, call: &pb::Call) {
+        self.trace.event(format_args!("m{from}>m{to} call {}", name_of(call)));
     }
 
     /// Puts the regions so far apart.
@@ -325,7 +358,7 @@ impl Net {
 
     /// An incarnation's endpoint in the network.
     pub fn endpoint(self: &Arc<Self>, life: Arc<Life>) -> Arc<Endpoint> {
-        Arc::new(Endpoint { net: self.clone(), life })
+        Arc::new(Endpoint::new(self.clone(), life))
     }
 
     /// Carries what is on its way, for ever.
@@ -467,9 +500,15 @@ impl Net {
 pub struct Endpoint {
     net: Arc<Net>,
     life: Arc<Life>,
+    /// The production clients, which keep their connections.
+    callers: Mutex<BTreeMap<NodeId, Arc<dyn NodeService>>>,
 }
 
 impl Endpoint {
+    fn new(net: Arc<Net>, life: Arc<Life>) -> Self {
+        Self { net, life, callers: Mutex::default() }
+    }
+
     /// Sends a message: `false` if the machine has crashed, perhaps at this very operation.
     fn leaves(&self) -> bool {
         if self.life.strikes() {
@@ -481,11 +520,15 @@ impl Endpoint {
 
 impl Fabric for Endpoint {
     fn transport(&self, _own: NodeId) -> Arc<dyn RaftTransport> {
-        Arc::new(Frames(Self { net: self.net.clone(), life: self.life.clone() }))
+        Arc::new(Frames(Self::new(self.net.clone(), self.life.clone())))
     }
 
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
         let to = *self.net.inner.lock().machine_of.get(&node)?;
+        if self.net.inner.lock().uses_connections {
+            let connect = || connections::caller(self.net.clone(), self.life.clone(), node, to);
+            return Some(self.callers.lock().entry(node).or_insert_with(connect).clone());
+        }
         Some(Arc::new(Caller { net: self.net.clone(), life: self.life.clone(), to }))
     }
 

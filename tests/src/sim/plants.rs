@@ -17,7 +17,7 @@ use super::scenario::Workload::{
     IndexLoads, Lists, Managers, Migrations, Moves, PastReads, Readers, References, Reports,
     Tenants, Transfers,
 };
-use super::scenario::{Scenario, Storage};
+use super::scenario::{Outage, Scenario, Storage};
 use super::watch::COPIES;
 
 /// A plant must be found within so many seeds. Its scenario finds it with most seeds, so this does
@@ -580,6 +580,15 @@ static MANAGERS: LazyLock<Plant> = LazyLock::new(|| {
     plant("managers", "none", &[], Scenario { storage: collecting(), ..Scenario::of_managers() })
 });
 
+/// No bugs: they only name the scenarios of outages.
+static OUTAGES: LazyLock<Vec<Plant>> = LazyLock::new(|| {
+    let single = Outage::NAMED.map(|(outage, name)| (name, Scenario::of_outages(&[outage])));
+    let drawn =
+        [("any-outage", Scenario::of_any_outages(1)), ("two-outages", Scenario::of_any_outages(2))];
+    let named = single.into_iter().chain(drawn);
+    named.map(|(name, scenario)| plant(name, "none", &[], scenario)).collect()
+});
+
 /// A mechanism that is not a rule: its removal does no harm, and no seed finds anything.
 pub static HARMLESS: Plant = Plant {
     name: "row-locks-forgotten",
@@ -591,7 +600,7 @@ pub static HARMLESS: Plant = Plant {
 impl Plant {
     /// The plants that must be found, and those that must not.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        PLANTS.iter().chain([&HARMLESS, &*MOVES, &*MANAGERS])
+        PLANTS.iter().chain([&HARMLESS, &*MOVES, &*MANAGERS]).chain(OUTAGES.iter())
     }
 
     /// The one of this name.

@@ -24,7 +24,7 @@ use super::streams::Streams;
 use super::trace::Trace;
 use super::watch::COPIES;
 use super::workloads::Load;
-use super::{disaster, formats, lists, regions, runtime, scale, system, watch};
+use super::{disaster, formats, lists, outages, regions, runtime, scale, system, watch};
 
 /// How long the cluster may take to come up, and to be well again after the faults.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
@@ -71,12 +71,14 @@ pub struct Report {
 /// Runs a seed. Violations are in the trace; the first ends the run.
 pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
     let net = Net::new(setup.streams.seed_of("net"), trace.clone());
+    net.use_connections(setup.scenario.outages.is_some());
     runtime::spawn(net.clone().carry());
     let machines = machines(&setup, dir, &net, trace);
     let (watched, watching) = (machines.clone(), trace.clone());
     let mut findings = watch::Findings::default();
+    let copies = setup.scenario.copies();
     let look = move || {
-        watch::look(&watched, &watching, &mut findings);
+        watch::look(&watched, copies, &watching, &mut findings);
         formats::check_holds(&watched).unwrap_or_else(|why| watching.violation(why));
     };
     // That look at all ranges after each step would take days in a large cluster.
@@ -118,14 +120,18 @@ async fn live(setup: &Setup, mut faults: Faults, load: &Load) -> Result<(), Stri
     }
     if scenario.loses_majority {
         let spares = faults.machines.split_off(scenario.machines - disaster::LOST);
-        come_up(&faults.machines, load, &trace).await?;
+        come_up(&faults.machines, COPIES, load, &trace).await?;
         return Box::pin(disaster::run(faults, &spares, setup.faults / 3)).await;
     }
     let mut members = faults.machines.clone();
     faults.net.set_round_trip(Duration::from_millis(scenario.round_trip_ms.unwrap_or(0)));
-    let founders = members.len() - usize::from(scenario.leaver.is_some());
-    come_up(&members[..founders], load, &trace).await?;
+    let has_spare = scenario.leaver.is_some() || scenario.outages.is_some();
+    let founders = members.len() - usize::from(has_spare);
+    come_up(&members[..founders], scenario.copies(), load, &trace).await?;
     work(setup, faults, load).await?;
+    if scenario.outages.is_some() {
+        members.retain(|machine| !machine.has_left());
+    }
     if let Some(leaver) = scenario.leaver.map(|at| members.remove(at)) {
         until("the node has left", || leaver.has_left().then_some(())).await?;
     }
@@ -169,6 +175,7 @@ fn machines(setup: &Setup, dir: &Path, net: &Arc<Net>, trace: &Arc<Trace>) -> Ve
             follower_read_age: Duration::from_millis(read_age_ms),
             fills_up: scenario.stresses.contains(&Stress::FullDisks),
             is_small: scenario.has(Workload::Hoards),
+            copies: scenario.copies(),
             has_locality: scenario.round_trip_ms.is_some(),
             limits: if scenario.has_tiny_limits { TINY_LIMITS } else { Limits::default() },
             format_max: scenario.raises_format.then_some(formats::HELD),
@@ -195,10 +202,14 @@ pub(super) async fn until<T>(
 }
 
 pub(super) fn everywhere(machines: &[Arc<Machine>]) -> Option<()> {
+    have_voters(machines, COPIES)
+}
+
+pub(super) fn have_voters(machines: &[Arc<Machine>], copies: usize) -> Option<()> {
     let led = watch::led(machines);
     let whole = |range: &pb::RangeDescriptor| {
         let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
-        voters.count() == COPIES
+        voters.count() == copies
     };
     (watch::all_led(machines) && led.iter().all(whole)).then_some(())
 }
@@ -226,14 +237,19 @@ async fn decommission(leaver: Arc<Machine>, bank: Arc<Bank>, after: Duration) {
     }
 }
 
-async fn come_up(machines: &[Arc<Machine>], load: &Load, trace: &Arc<Trace>) -> Result<(), String> {
+async fn come_up(
+    machines: &[Arc<Machine>],
+    copies: usize,
+    load: &Load,
+    trace: &Arc<Trace>,
+) -> Result<(), String> {
     for machine in machines {
         start(machine).await?;
     }
-    until("every range is on three machines", || everywhere(machines)).await?;
+    until("every range has its replicas", || have_voters(machines, copies)).await?;
     let up = machines[0].up().ok_or("the first node is gone")?;
     load.open(&up).await?;
-    until("every range is on three machines", || everywhere(machines)).await?;
+    until("every range has its replicas", || have_voters(machines, copies)).await?;
     trace.event("the bank is open");
     Ok(())
 }
@@ -267,9 +283,10 @@ async fn work(setup: &Setup, mut faults: Faults, load: &Load) -> Result<(), Stri
             Stress::FullDisks => runtime::spawn(faults.fill_disks_until(rng, ends)),
         };
     }
-    match scenario.round_trip_ms.map(Duration::from_millis) {
-        Some(round_trip) => Box::pin(regions::run(&mut faults, round_trip)).await?,
-        None => faults.inject(&scenario.faults, ends).await,
+    match (scenario.round_trip_ms.map(Duration::from_millis), &scenario.outages) {
+        (Some(round_trip), _) => Box::pin(regions::run(&mut faults, round_trip)).await?,
+        (None, Some(of)) => Box::pin(outages::run(&mut faults, of, setup.faults)).await?,
+        (None, None) => faults.inject(&scenario.faults, ends).await,
     }
     faults.cease();
     // The load goes on for a while on a cluster that heals.

@@ -134,6 +134,62 @@ pub enum Stress {
     FullDisks,
 }
 
+/// A fault of one machine, during which the others must serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outage {
+    /// The process is killed, and the machine refuses connections.
+    Kill,
+    /// The machine is gone, and connections to it hang.
+    Vanish,
+    /// The process is suspended.
+    Pause,
+    /// The disk never answers again.
+    HungDisk,
+    /// The link to the machine with the clients is cut.
+    BrokenLink,
+    /// That link is cut in one direction.
+    OneWayLink,
+    /// The machine reaches the others, but none reaches it.
+    Deaf,
+    /// The clock is an hour ahead for five seconds.
+    ClockJump,
+    /// The clock stays five seconds ahead or behind.
+    WrongClock,
+    /// The node is drained, and stays down.
+    Stop,
+    /// The node is drained, and starts again.
+    Restart,
+    /// The node is decommissioned, and another takes its replicas.
+    Decommission,
+}
+
+impl Outage {
+    /// Each outage, with the name of its scenario.
+    pub const NAMED: [(Self, &'static str); 12] = [
+        (Self::Kill, "kill"),
+        (Self::Vanish, "vanish"),
+        (Self::Pause, "pause"),
+        (Self::HungDisk, "hung-disk"),
+        (Self::BrokenLink, "broken-link"),
+        (Self::OneWayLink, "one-way-link"),
+        (Self::Deaf, "deaf"),
+        (Self::ClockJump, "clock-jump"),
+        (Self::WrongClock, "wrong-clock"),
+        (Self::Stop, "stop"),
+        (Self::Restart, "restart"),
+        (Self::Decommission, "decommission"),
+    ];
+}
+
+/// One outage among three machines, or two at once among five.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outages {
+    /// The first of these strikes the leader of all ranges.
+    These(Vec<Outage>),
+    /// The seed draws so many, and the leader.
+    Drawn(usize),
+}
+
 /// The faults of a seed's own scenario and their weights, except those of clocks and old copies.
 const MIXED_FAULTS: [(Fault, u32); 15] = [
     (Fault::CutLinks, 25),
@@ -189,6 +245,8 @@ pub struct Scenario {
     pub loses_majority: bool,
     /// The machines are in three regions, this round trip apart, and one region is lost.
     pub round_trip_ms: Option<u64>,
+    /// These take the place of all other faults, and stalls are measured.
+    pub outages: Option<Outages>,
     /// The cluster is measured with so many ranges, in place of all workloads and faults.
     pub ranges: Option<usize>,
     /// Nothing fails, so a conflict under `READ COMMITTED` is a violation.
@@ -217,6 +275,7 @@ impl Scenario {
             has_successor: false,
             loses_majority: false,
             round_trip_ms: None,
+            outages: None,
             ranges: None,
             is_healthy: false,
             has_tiny_limits: false,
@@ -254,6 +313,35 @@ impl Scenario {
         use Workload::{Audits, Lists, Transfers};
         let clients = Self::new(&[Transfers, Audits, Lists], &[]);
         Self { machines: 6, round_trip_ms: Some(round_trip_ms), ..clients }
+    }
+
+    /// These outages, with no clients but the probes.
+    pub fn of_outages(outages: &[Outage]) -> Self {
+        Self::new(&[], &[]).during(Outages::These(outages.to_vec()))
+    }
+
+    /// So many outages of any kind, while the bank works through all machines.
+    pub fn of_any_outages(count: usize) -> Self {
+        Self::new(&[Workload::Transfers, Workload::Audits], &[]).during(Outages::Drawn(count))
+    }
+
+    fn during(self, outages: Outages) -> Self {
+        let storage = Storage {
+            gc_window_ms: Some(600_000),
+            compact_per_mille: Some(0),
+            ..Storage::default()
+        };
+        let scenario = Self { outages: Some(outages), storage, seconds: 8, ..self };
+        Self { machines: scenario.copies() + 1, ..scenario }
+    }
+
+    /// The replicas of each range.
+    pub fn copies(&self) -> usize {
+        match &self.outages {
+            Some(Outages::These(outages)) => 2 * outages.len() + 1,
+            Some(Outages::Drawn(count)) => 2 * count + 1,
+            None => COPIES,
+        }
     }
 
     /// Transaction managers under all usual faults, while ranges split and merge.

@@ -16,7 +16,7 @@ use super::machine::Machine;
 use super::system;
 use super::trace::Trace;
 
-/// Replicas of each range.
+/// Replicas of each range, unless two machines fail at once.
 pub const COPIES: usize = 3;
 
 /// How long the known ranges may fail to tile the keyspace: the node that applied a split or a
@@ -32,7 +32,7 @@ pub struct Findings {
 }
 
 /// Inspects the machines while all tasks are idle.
-pub fn look(machines: &[Arc<Machine>], trace: &Trace, findings: &mut Findings) {
+pub fn look(machines: &[Arc<Machine>], copies: usize, trace: &Trace, findings: &mut Findings) {
     let mut holders = Vec::new();
     // Of each range the newest descriptor that any replica has applied.
     let mut newest: BTreeMap<u64, pb::RangeDescriptor> = BTreeMap::new();
@@ -51,7 +51,7 @@ pub fn look(machines: &[Arc<Machine>], trace: &Trace, findings: &mut Findings) {
                 holders.push(Holder { node: up.node.id(), descriptor: descriptor.clone() });
             }
             let changes = findings.members.entry(descriptor.range_id).or_default();
-            changes.note(&descriptor, COPIES).unwrap_or_else(|why| trace.violation(why));
+            changes.note(&descriptor, copies).unwrap_or_else(|why| trace.violation(why));
             let known = newest.entry(descriptor.range_id).or_default();
             if version(known) < version(&descriptor) {
                 *known = descriptor;

@@ -77,6 +77,30 @@ async fn a_recovery_keeps_what_the_survivors_had_applied() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
+/// The scenarios check each stall against its budget.
+async fn serves_during(outages: [&'static str; 6]) {
+    let run = async |name: &'static str| {
+        let _permit = permit::busy().await;
+        let output = simulate(&["--seed", "1", "--scenario", name]).await;
+        let said = String::from_utf8_lossy(&output.stdout);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && said.contains("stall of"), "{said}\n{error}");
+    };
+    join_all(outages.map(run)).await;
+}
+
+#[tokio::test]
+async fn a_healthy_majority_serves_during_an_outage() {
+    serves_during(["kill", "vanish", "hung-disk", "broken-link", "clock-jump", "stop"]).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: make soak runs it"]
+async fn a_healthy_majority_serves_during_the_other_outages() {
+    let others = ["pause", "one-way-link", "deaf", "wrong-clock", "restart", "decommission"];
+    serves_during(others).await;
+}
+
 /// Violations that do not count as finding a plant: delays and panics.
 const NO_HARM: [&str; 5] =
     [" is stuck", "waited too long", "does not answer", "no acknowledged", "panicked at"];
