@@ -1,7 +1,6 @@
 //! A node as others see it: [`NodeService`], and its tonic side [`CallServer`].
 
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
 use crate::error::CallError;
-use crate::{Epochs, Timestamp, TxnId, pb};
+use crate::{Timestamp, TxnId, pb};
 
 /// One call to a node. Implemented by the node itself (same process: no network, no encoding)
 /// and by [`crate::RemoteNode`].
@@ -193,13 +192,6 @@ pub trait Connector: Send + Sync + 'static {
     /// that this node refuses would serve them (rule N6).
     fn are_ranges_open(&self) -> bool {
         true
-    }
-
-    /// The epochs as the node in this process knows them. Without a node, none ever begins.
-    fn epochs(&self) -> &Arc<Epochs> {
-        static NONE: LazyLock<Arc<Epochs>> =
-            LazyLock::new(|| Epochs::new(crate::NodeId(0), || Duration::ZERO));
-        &NONE
     }
 
     /// Adopts addresses from a reply.

@@ -24,7 +24,7 @@ use super::config::{
     LEAD_SETTLES, LEADS_AT_ONCE, LEADS_SHARE, PAUSE_CHECK_TIMEOUT, RANGES_AT_ONCE, STEP_TIMEOUT,
     USES_CLEAR_PERCENT, USES_MIN,
 };
-use crate::range::{META_RANGE, Replica};
+use crate::range::Replica;
 
 /// Stands for the statements that were sent here because this node leads a shard group's range.
 pub(super) const FORWARDED: NodeId = NodeId(0);
@@ -85,8 +85,7 @@ impl Node {
     /// One round: moves some leaderships to the nodes that use them, or else to nodes that have
     /// few. Returns whether the next round may have work.
     pub(super) async fn place_leads(&self, leads: &mut Leads) -> bool {
-        let mut settled = leads.settled(self.led());
-        settled.retain(|replica| replica.range != META_RANGE || !self.awaits_end_of_epoch());
+        let settled = leads.settled(self.led());
         let has_new = settled.len() < leads.0.len();
         let (mut wanted, mut free) = (Vec::new(), Vec::new());
         let mut misplaced = Vec::new();

@@ -41,7 +41,6 @@ mod answering;
 mod clearing;
 mod closed;
 mod disks;
-mod fences;
 mod heartbeats;
 mod ingesting;
 mod large_rows;
@@ -115,11 +114,6 @@ impl Cluster for Around {
             Some(Answer::Error(error)) => Err(error),
             answer => Ok(answer.expect("it answers")),
         }
-    }
-
-    /// No gateway runs anything.
-    async fn inquire(&self, _: quorate_proto::NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
-        ids.to_vec()
     }
 
     async fn flush(&self) -> Result<(), pb::RangeError> {
@@ -277,7 +271,6 @@ impl Bench {
             lock_owner: Bytes::new(),
             who: None,
             may_decline: false,
-            admit_until: 0,
         })
     }
 
@@ -311,12 +304,7 @@ fn pass(driver: &mut Driver) {
 }
 
 fn meta(id: u128, anchor: &str, start: Timestamp) -> pb::TxnMeta {
-    pb::TxnMeta {
-        txn_id: TxnId(id).to_bytes(),
-        anchor: key(anchor),
-        commit_start: start.0,
-        epoch: None,
-    }
+    pb::TxnMeta { txn_id: TxnId(id).to_bytes(), anchor: key(anchor), commit_start: start.0 }
 }
 
 fn put(name: &str, read_at: Timestamp) -> pb::Write {
@@ -467,7 +455,6 @@ async fn a_sweep_finds_what_is_left_over_in_bounded_steps() {
             keys: vec![key(&name)],
             lock_owner: Bytes::new(),
             who: None,
-            admit_until: 0,
         };
         let answer = bench.carry_out(Ask::Prepare(request)).await;
         assert!(matches!(answer, Answer::Prepare(_)), "{answer:?}");
@@ -704,7 +691,6 @@ fn keys_stay_in_the_lock_table_until_the_batch_is_visible() {
         lock_owner: Bytes::new(),
         who: None,
         may_decline: false,
-        admit_until: 0,
     };
     let engine = alone.ranges.engine.clone();
     let snapshot = engine.snapshot();

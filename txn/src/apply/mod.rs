@@ -381,7 +381,6 @@ pub fn apply(
         | Body::KeepApart(_)
         | Body::ClearSpan(_)
         | Body::Ingest(_)
-        | Body::Epoch(_)
         | Body::SetCluster(_) => return Err(ApplyError::NotTxn),
     };
     assert!(

@@ -50,7 +50,7 @@ fn commit(
         )));
     }
     let state = RecordState::Committed { ts, keys, one_range: false };
-    let record = Record { receipt, ..Record::new(state, txn.commit_start) };
+    let record = Record { state, commit_start: txn.commit_start, receipt };
     Ok(write(txn, record, Verdict::Committed(ts)))
 }
 

@@ -43,12 +43,7 @@ impl AbandonedTxn {
         record: &Record,
         before: Timestamp,
     ) -> Option<Self> {
-        let txn = TxnMeta {
-            id,
-            anchor: anchor.clone(),
-            commit_start: record.commit_start,
-            epoch: record.coordinator,
-        };
+        let txn = TxnMeta { id, anchor: anchor.clone(), commit_start: record.commit_start };
         if record.commit_start >= before {
             return None;
         }
@@ -110,12 +105,7 @@ mod tests {
     #[test]
     fn only_what_somebody_must_finish_is_left_over() {
         let keys = vec![Bytes::from("a"), Bytes::from("m")];
-        let txn = TxnMeta {
-            id: TxnId(1),
-            anchor: Bytes::from("a"),
-            commit_start: Timestamp(5),
-            epoch: Default::default(),
-        };
+        let txn = TxnMeta { id: TxnId(1), anchor: Bytes::from("a"), commit_start: Timestamp(5) };
         let ask = Some(AbandonedTxn::Undecided { txn: txn.clone(), met: Bytes::from("a") });
         assert_eq!(found(RecordState::Staging { keys: keys.clone() }), ask);
         assert_eq!(found(RecordState::Preparing { keys: keys.clone() }), ask);

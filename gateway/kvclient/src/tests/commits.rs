@@ -186,7 +186,6 @@ async fn prepare_by_hand(kv: &Arc<KvClient>, id: u128, keys: &[&'static str]) ->
         txn_id: TxnId(id).to_bytes(),
         anchor: all[0].clone(),
         commit_start: kv.clock().now().0,
-        epoch: None,
     };
     let read_at = kv.clock().now().0;
     let mut greatest = Timestamp::ZERO;
@@ -208,7 +207,6 @@ async fn prepare_by_hand(kv: &Arc<KvClient>, id: u128, keys: &[&'static str]) ->
             keys: if at_anchor { all.clone() } else { Vec::new() },
             lock_owner: Bytes::new(),
             who: None,
-            admit_until: 0,
         });
         let request = Outgoing { key: key.clone(), body };
         match kv.sender().settle(request, ATTEMPT_TIMEOUT).await.unwrap() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::runtime;
@@ -19,7 +20,7 @@ use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_services::cluster::placement::PlacedRange;
 
 use super::Admin;
-use crate::config::MAJORITY_TIMEOUT;
+use crate::config::{MAJORITY_TIMEOUT, NODE_SILENT_AFTER};
 use crate::executor::OutColumn;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
@@ -67,7 +68,9 @@ fn node_row(
             String::from(if status.is_some() { "catching up" } else { "silent" })
         }
         (true, _) => String::from("up"),
-        (false, _) if status.is_some() => String::from("does not lead"),
+        (false, _) if Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER => {
+            String::from("does not lead")
+        }
         (false, _) if load.silent_ms == u64::MAX => String::from("silent"),
         (false, _) => format!("silent for {} s", load.silent_ms / 1_000),
     };
@@ -328,10 +331,9 @@ impl Admin<'_> {
         let ask = async |node: &pb::NodeInfo| {
             let load = report.loads.iter().find(|load| load.node_id == node.node_id);
             let load = load.copied().unwrap_or_default();
-            let cluster = &self.gateway.cluster;
-            let status = match cluster.connector().is_down(NodeId(node.node_id)) {
-                true => None,
-                false => cluster.brief_status_of(NodeId(node.node_id)).await,
+            let status = match Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER {
+                true => self.gateway.cluster.brief_status_of(NodeId(node.node_id)).await,
+                false => None,
             };
             (node.clone(), load, status)
         };

@@ -136,7 +136,6 @@ async fn a_lock_in_the_way_of_a_closed_moment_is_named() {
         keys: vec![key("a")],
         lock_owner: Bytes::new(),
         who: None,
-        admit_until: 0,
     };
     let answer = bench.carry_out(Ask::Prepare(request)).await;
     assert!(matches!(answer, Answer::Prepare(_)), "{answer:?}");

@@ -152,12 +152,7 @@ impl Store {
         let lock = Lock {
             is_pushable: false,
             part: None,
-            txn: TxnMeta {
-                id: WRITER,
-                anchor: "anchor".into(),
-                commit_start: now,
-                epoch: Default::default(),
-            },
+            txn: TxnMeta { id: WRITER, anchor: "anchor".into(), commit_start: now },
             min_commit_ts: now,
             local_ts: now,
             value: value.map(|value| vec![value].into()),
