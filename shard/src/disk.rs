@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use quorate_proto::threads::blocking;
 use quorate_proto::{NodeId, pb};
 use quorate_txn::keys::DB_START;
 
@@ -292,8 +291,9 @@ impl DiskGuard {
     pub fn state_before_writing(&self, bytes: u64) -> DiskState {
         if self.unpolled_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= POLL_EVERY_BYTES {
             self.unpolled_bytes.store(0, Ordering::Relaxed);
-            // The periodic poll logs errors.
-            let _ = blocking(|| self.poll());
+            // The periodic poll logs errors. In place, because a task that changes threads for
+            // each megabyte fills the heap of every one.
+            let _ = self.poll();
         }
         self.state()
     }

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
-use quorate_proto::threads::blocking;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 fn failed(error: &io::Error) -> SqlError {
@@ -20,8 +19,7 @@ pub(crate) fn damaged() -> SqlError {
 pub(crate) fn create() -> SqlResult<File> {
     crate::check_open_files()?;
     let folder = quorate_types::memory::spill_folder();
-    let file = blocking(|| folder.map_or_else(tempfile::tempfile, tempfile::tempfile_in));
-    file.map_err(|error| failed(&error))
+    folder.map_or_else(tempfile::tempfile, tempfile::tempfile_in).map_err(|error| failed(&error))
 }
 
 /// Where a block is.
