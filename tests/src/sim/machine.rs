@@ -73,7 +73,7 @@ struct State {
     address: usize,
     /// The machine's node has left the cluster, and is not started again.
     has_left: bool,
-    /// The node is not started again for now.
+    /// The node is not started again while this is set.
     is_kept_down: bool,
 }
 
