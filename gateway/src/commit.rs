@@ -87,7 +87,9 @@ impl Gateway {
             // The copy has not been refreshed for a while, perhaps only because this node is busy.
             self.catalog.refresh().await?;
         }
-        intent.start = Some(pin.begin_commit()?);
+        let (start, epoch) = pin.begin_commit()?;
+        intent.start = Some(start);
+        intent.epoch = Some(epoch);
         intent.hold = Some(pin.hold());
         let base = locks.as_ref().and_then(|locks| locks.base);
         if let Some(HeldLocks { tables, advisory_checks, .. }) = locks {

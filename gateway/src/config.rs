@@ -70,8 +70,6 @@ pub const SESSION_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may otherwise take to list or interrupt its sessions, or to list its locks. A
 /// busy node stalls no longer (rule L9).
 pub const SESSION_LIST_PATIENCE: Duration = Duration::from_secs(10);
-/// `SHOW NODES` reports a node as silent when it has not answered for this long.
-pub const NODE_SILENT_AFTER: Duration = Duration::from_secs(5);
 
 // Notifications
 

@@ -10,8 +10,7 @@ use quorate_planner::catalog::Work;
 use quorate_planner::error::SqlResult;
 use quorate_replication::slots::WATCH_INTERVAL;
 use quorate_services::config::{
-    CATALOG_REFRESH_INTERVAL, FENCE_CHECK_INTERVAL, REFERENCE_POLL_INTERVAL,
-    STATISTICS_POLL_INTERVAL,
+    CATALOG_REFRESH_INTERVAL, REFERENCE_POLL_INTERVAL, STATISTICS_POLL_INTERVAL,
 };
 use quorate_services::tasks::Place::{self, EveryNode, OneNode};
 use quorate_services::tasks::{Round, Task};
@@ -134,7 +133,7 @@ impl Duties {
     }
 
     fn add_those_of_the_cluster(&mut self) {
-        self.add("fence off silent nodes", OneNode, FENCE_CHECK_INTERVAL, |gateway, ()| {
+        self.add("fence off silent nodes", OneNode, MAINTENANCE_INTERVAL, |gateway, ()| {
             gateway.schema.barrier().fence_silent_nodes().boxed()
         });
         self.add("freeze reference tables", OneNode, REFERENCE_POLL_INTERVAL, |gateway, all| {

@@ -11,8 +11,8 @@ use std::task::{Poll, Waker};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_kvclient::runtime;
-use quorate_services::config::{CATALOG_LEASE, ROLL_CALL_RETRY_PAUSE};
-use quorate_services::schema::fencing;
+use quorate_services::config::ROLL_CALL_RETRY_PAUSE;
+use quorate_services::schema::before_epochs;
 
 use crate::Gateway;
 use crate::config::{
@@ -169,15 +169,19 @@ impl Gateway {
         }
     }
 
-    /// Gives up the leases of the catalog and of table locks, so that no other node waits for this
-    /// one (rule N12). Call it when the sessions and the duties have ended. If it fails, the other
+    /// Gives up the leases and ends the node's epoch, so that no other node waits for this one
+    /// (rule N12). Call it when the sessions and the duties have ended. If it fails, the other
     /// nodes fence this one off like any that is silent.
     pub async fn give_up_leases(&self) {
-        if self.cluster.connector().nodes().len() == 1 || !self.catalog.is_loaded() {
-            return;
-        }
+        let epochs = self.kv.epochs();
+        let is_alone = self.cluster.connector().nodes().len() == 1;
+        let mut is_settled = false;
         let give_up = Box::pin(async {
-            fencing::fence_self(&self.catalog).await?;
+            self.catalog.give_up_lease().await;
+            is_settled = true;
+            if epochs.newest().is_none() && !is_alone && self.catalog.is_loaded() {
+                before_epochs::fence_self(&self.catalog).await?;
+            }
             self.kv.give_up_table_locks().await
         });
         let attempt = async {
@@ -187,9 +191,10 @@ impl Gateway {
                 () = self.majority_is_gone() => false,
             }
         };
-        if runtime::within(CATALOG_LEASE, attempt).await != Some(true) {
+        if runtime::within(SHUTDOWN_COMMITS_GRACE / 2, attempt).await != Some(true) {
             tracing::info!("the node stops without having given up its leases");
         }
+        epochs.retire(is_settled);
     }
 
     /// Returns when at most half of the nodes answer, as it is while a whole cluster stops.

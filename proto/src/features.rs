@@ -40,6 +40,7 @@ features! {
     CorrectedValues = 47, "corrected results of unaccent, and comparisons of jsonb and floats";
     CatalogLevel = 48, "catalogs that record the level to which they have been lifted";
     SystemReplicas = 48, "as many replicas of the system's ranges as any table has";
+    Epochs = 49, "one liveness epoch for each node";
 }
 
 /// The oldest format whose data opens.

@@ -2,6 +2,7 @@
 //! trait through which a gateway reaches a node's storage, in the same process or over tonic.
 //!
 //! * [`ids`]: newtypes for what travels as plain numbers and bytes.
+//! * [`epochs`]: the liveness epochs of nodes, which all that a node holds names.
 //! * [`features`]: what each storage format adds.
 //! * [`locality`]: the locations of nodes. `voters`: the majorities of a range.
 //! * [`health`]: whether the replicas of a range have its data.
@@ -17,6 +18,7 @@
 
 pub mod caller;
 pub mod client;
+pub mod epochs;
 pub mod error;
 pub mod features;
 pub mod health;
@@ -42,6 +44,7 @@ pub mod pb {
 }
 
 pub use client::RemoteNode;
+pub use epochs::{Epochs, NodeEpoch};
 pub use error::{CallError, RetryClass};
 pub use features::{
     Feature, JUMP_FORMAT, MIXED_FORMAT_MIN, NEWEST_FORMAT, OLDEST_FORMAT, must_rise,

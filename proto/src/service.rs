@@ -1,6 +1,7 @@
 //! A node as others see it: [`NodeService`], and its tonic side [`CallServer`].
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
 use crate::error::CallError;
-use crate::{Timestamp, TxnId, pb};
+use crate::{Epochs, Timestamp, TxnId, pb};
 
 /// One call to a node. Implemented by the node itself (same process: no network, no encoding)
 /// and by [`crate::RemoteNode`].
@@ -192,6 +193,13 @@ pub trait Connector: Send + Sync + 'static {
     /// that this node refuses would serve them (rule N6).
     fn are_ranges_open(&self) -> bool {
         true
+    }
+
+    /// The epochs as the node in this process knows them. Without a node, none ever begins.
+    fn epochs(&self) -> &Arc<Epochs> {
+        static NONE: LazyLock<Arc<Epochs>> =
+            LazyLock::new(|| Epochs::new(crate::NodeId(0), || Duration::ZERO));
+        &NONE
     }
 
     /// Adopts addresses from a reply.

@@ -282,7 +282,7 @@ CREATE TABLE halves (id int PRIMARY KEY, e halfvec(2))
 REVOKE EXECUTE ON FUNCTION pg_sleep_for(interval) FROM PUBLIC
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: DatabaseTokens QuietSlots CorrectedValues CatalogLevel SystemReplicas
+-- nodes: DatabaseTokens QuietSlots CorrectedValues CatalogLevel SystemReplicas Epochs
 CREATE EXTENSION pgcrypto SCHEMA shop
 CREATE TABLE lease (span interval, ends text)
 CREATE INDEX ON lease (to_date(ends, 'YYYY'))

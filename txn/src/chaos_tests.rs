@@ -16,8 +16,9 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use self::clock::{ANY_OFFSET, SharedClock};
 use self::oracle::Oracle;
 use self::readers::Reader;
+use crate::before_epochs::TXN_TTL;
 use crate::clock::Hlc;
-use crate::config::{LEASE_WAIT, MAX_CLOCK_OFFSET, TXN_FLOOR_LAG, TXN_TTL};
+use crate::config::{LEASE_WAIT, MAX_CLOCK_OFFSET, TXN_FLOOR_LAG};
 use crate::coordinator::parts::PartsCoordinator;
 use crate::coordinator::promise::PromiseCoordinator;
 use crate::coordinator::{Coordinator, Outcome, Plan};
@@ -278,8 +279,12 @@ impl World {
                 read_at: read_at.0,
             });
         }
-        let txn =
-            TxnMeta { id: TxnId(id), anchor: writes[0].key.clone(), commit_start: self.clock() };
+        let txn = TxnMeta {
+            id: TxnId(id),
+            anchor: writes[0].key.clone(),
+            commit_start: self.clock(),
+            epoch: Default::default(),
+        };
         let plan = Plan { txn, writes, checks, lock_owner: None, who: None };
         self.plans.insert(plan.txn.id, plan.clone());
         let coordinator = self.promiser_for(&plan).unwrap_or_else(|| self.coordinator_for(plan));

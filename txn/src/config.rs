@@ -31,27 +31,13 @@ pub const RAFT_HEARTBEAT_TICKS: u32 = 2;
 pub const LEASE: Duration = Duration::from_millis(800);
 /// How long a new leader waits before it serves: `LEASE ÷ 0.9` (rule L2).
 pub const LEASE_WAIT: Duration = Duration::from_millis(889);
+/// How often a node sends a round to each other node.
+pub const ROUND_INTERVAL: Duration = RAFT_TICK.saturating_mul(RAFT_HEARTBEAT_TICKS);
+/// How long a node trusts its epoch, from the sending of a round that has renewed it (rule E1).
+pub const EPOCH_LEASE: Duration = Duration::from_millis(2_250);
+/// How long the leader of the meta range then lets the epoch live: `EPOCH_LEASE ÷ 0.9`.
+pub const EPOCH_WAIT: Duration = Duration::from_millis(2_500);
 
-/// A coordinator is considered dead when its anchor's leader has had no heartbeat for this long
-/// (rule P11).
-pub const TXN_TTL: Duration = Duration::from_secs(2);
-/// A coordinator that gets its locks within this time of its first request sends hints to their
-/// leaders (rule P10): on no clock can it have been considered dead and recovered yet.
-pub const HINT_TIME: Duration = Duration::from_secs(1);
-/// How often a coordinator sends a heartbeat.
-pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// An owner of row locks may lose them after this long without a keepalive.
-pub const LOCK_TTL: Duration = Duration::from_millis(2_500);
-/// An advisory lock lasts this long without a keepalive, and a new leader waits as long for its
-/// holder (rule W9).
-pub const ADVISORY_LOCK_LIFETIME: Duration = Duration::from_secs(18);
-/// A holder may claim its advisory lock from a new leader for this long after it has sent the last
-/// request that a leader confirmed (rule W8).
-pub const ADVISORY_CLAIM_TIME: Duration = Duration::from_millis(16_200);
-/// An advisory lock that no other owner asks for lasts this long without a keepalive.
-pub const ADVISORY_LOCK_TTL: Duration = Duration::from_secs(30);
-/// How often a gateway sends keepalives for the owners of row locks.
-pub const LOCK_KEEP_INTERVAL: Duration = Duration::from_millis(600);
 /// How long one request waits for a row lock; then it is sent again, its place kept.
 pub const LOCK_WAIT: Duration = Duration::from_millis(800);
 /// How long one attempt of a request may take, at the sender and at the receiver.
@@ -156,6 +142,17 @@ const _: () = assert!(
     "one lost heartbeat does not end a lease"
 );
 const _: () = assert!(
+    EPOCH_WAIT.as_millis() * 9 >= EPOCH_LEASE.as_millis() * 10,
+    "E1: a holder has stopped before its epoch ends, clock drift of a tenth included"
+);
+const _: () = assert!(
+    EPOCH_LEASE.as_millis()
+        > LEASE_WAIT.as_millis()
+            + 3 * ROUND_INTERVAL.as_millis()
+            + MAX_CLOCK_OFFSET_MAX.as_millis(),
+    "the other epochs and their deadlines outlast an election in the meta range"
+);
+const _: () = assert!(
     TXN_FLOOR_LAG.as_millis() >= TXN_FLOOR_LAG_MIN.as_millis(),
     "P6: house-keeping keeps the distance that requests must keep"
 );
@@ -172,33 +169,6 @@ const _: () = assert!(
             + ABORT_RETRY_GRACE.as_millis()
             + MAX_CLOCK_OFFSET_MAX.as_millis(),
     "P6: house-keeping does not cut off who commits in parts"
-);
-const _: () = assert!(
-    HINT_TIME.as_millis() * 2 <= TXN_TTL.as_millis(),
-    "P10: a hint comes before any recovery"
-);
-const _: () = assert!(
-    HEARTBEAT_INTERVAL.as_millis() * 3 <= TXN_TTL.as_millis(),
-    "P11: two lost heartbeats do not make a live coordinator look dead"
-);
-const _: () = assert!(
-    TXN_TTL.as_millis() > MAX_CLOCK_OFFSET_MAX.as_millis() + LEASE_WAIT.as_millis(),
-    "P11: a change of leader is not taken for a dead coordinator"
-);
-const _: () = assert!(
-    LOCK_KEEP_INTERVAL.as_millis() * 3 <= LOCK_TTL.as_millis()
-        && LOCK_WAIT.as_millis() * 3 <= LOCK_TTL.as_millis(),
-    "two lost calls do not cost a live owner its row locks"
-);
-const _: () = assert!(
-    ADVISORY_CLAIM_TIME.as_millis() * 10 <= ADVISORY_LOCK_LIFETIME.as_millis() * 9
-        && ADVISORY_LOCK_LIFETIME.as_millis() <= ADVISORY_LOCK_TTL.as_millis(),
-    "W8: no leader has given the lock away while its holder may claim it, drift included"
-);
-const _: () = assert!(
-    ADVISORY_CLAIM_TIME.as_millis()
-        > 10_000 + ATTEMPT_TIMEOUT.as_millis() + 2 * LOCK_KEEP_INTERVAL.as_millis(),
-    "W9: a lock outlives a stall of ten seconds, and a call that waits through an election"
 );
 const _: () = assert!(
     CLOCK_BOUND_AHEAD.as_millis() >= 2 * CLOCK_BOUND_INTERVAL.as_millis(),

@@ -263,6 +263,46 @@ pub enum Bug {
     WrittenBeforeRise,
     /// N12: a gateway that stops fences itself off while a commit of its own may be admitted.
     FencedBeforeSettled,
+    /// E1: a holder trusts its epoch for longer than its grantor waits.
+    EpochTooLong,
+    /// E2: a new leader of the meta range ignores the promises of its predecessor.
+    GrantsForgotten,
+    /// E2: a leader of the meta range renews epochs without its lease.
+    GrantedWithoutLease,
+    /// E3: the end of an epoch does not cover the deadlines that were granted.
+    DeadlinesForgotten,
+    /// E5: a node that starts votes at once.
+    PromisesForgotten,
+    /// E5: a replica that is bound to a leader votes for another.
+    BoundReplicaVotes,
+    /// E5: a lease counts a promise that has another number than the binding.
+    SupportUnnumbered,
+    /// E6: a new leader proposes before the clock offset has passed.
+    OffsetUnawaited,
+    /// E7: a gateway uses its copies although their epoch is not valid.
+    CopiesOutliveEpoch,
+    /// E8: a leader admits a commit after its deadline.
+    LateCommitAdmitted,
+    /// E8: the end of a coordinator's epoch is taken for the abort of its commit.
+    RefusalTakenForAbort,
+    /// E9: a leader answers a fence before its earlier proposals have applied.
+    FenceBeforeApply,
+    /// E9: a fence does not wait for the last deadline of its epoch.
+    FenceTooEarly,
+    /// E9: a barrier leaves out an epoch that has ended, but is not fenced.
+    EndedTakenForFenced,
+    /// E10: the locks of a silent node are freed before its epoch has ended.
+    SilenceFreesLocks,
+    /// E10: the locks of an ended epoch stay.
+    DeadLocksKept,
+    /// W9: an advisory lock is taken as soon as its holder's epoch has ended.
+    AdvisoryGraceSkipped,
+    /// W7: a commit does not validate the row of its advisory lock.
+    AdvisoryRowUnchecked,
+    /// J1: the work of a live epoch counts as abandoned.
+    LiveWorkAbandoned,
+    /// W6: a restarted gateway excludes writers before its earlier epoch is fenced.
+    EarlierEpochUnfenced,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

@@ -30,6 +30,7 @@ const META_RANGE: u8 = 0x01;
 const META_ALLOCATOR: u8 = 0x02;
 const META_NODE: u8 = 0x03;
 const META_SETTINGS: u8 = 0x04;
+const META_EPOCH: u8 = 0x05;
 
 /// The descriptor of the range that ends at `end` (exclusive; empty is beyond every key): the
 /// first descriptor at or after `meta_range(key)` with a larger end holds `key`.
@@ -55,6 +56,11 @@ pub fn meta_node(node_id: u64) -> Bytes {
     key.freeze()
 }
 
+/// The state of a node's liveness epochs.
+pub fn meta_epoch(node_id: u64) -> Bytes {
+    [&[META_TAG, META_EPOCH][..], &node_id.to_be_bytes()].concat().into()
+}
+
 /// What holds for the whole cluster.
 pub fn meta_settings() -> Bytes {
     Bytes::from_static(&[META_TAG, META_SETTINGS])
@@ -74,6 +80,8 @@ pub enum SystemClass {
     /// Keys that advisory locks and table locks take. Nothing is written under them, but stored
     /// data may have markers of restores here.
     AdvisoryLocks = 0x30,
+    /// The holders of advisory locks (rule W9).
+    AdvisoryGrants = 0x32,
     /// Markers of restores that are in progress.
     RestoreMarkers = 0x34,
     /// Backup schedules.
@@ -477,6 +485,7 @@ mod tests {
             (SystemClass::StreamRecords, 0x6c),
             (SystemClass::Subscriptions, 0x70),
             (SystemClass::AdvisoryLocks, 0x30),
+            (SystemClass::AdvisoryGrants, 0x32),
             (SystemClass::RestoreMarkers, 0x34),
             (SystemClass::Schedules, 0x38),
             (SystemClass::Notifications, 0x40),

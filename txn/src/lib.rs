@@ -9,6 +9,7 @@
 //! * [`leader`]: how a range's leader orders reads and writes before they are replicated.
 //! * [`coordinator`] commits a transaction, [`recovery`] ends an abandoned one; [`step`] is their
 //!   interface to the driver.
+//! * [`liveness`]: the promises that carry leases and epochs; [`before_epochs`]: what they replace.
 //! * [`injected_bugs`]: what the simulator must find; [`long_leases`]: for the tests of SQL.
 //! * [`testing`]: a range's state in memory.
 
@@ -19,12 +20,14 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod apply;
+pub mod before_epochs;
 pub mod clock;
 pub mod config;
 pub mod coordinator;
 pub mod injected_bugs;
 pub mod keys;
 pub mod leader;
+pub mod liveness;
 pub mod long_leases;
 pub mod part;
 pub mod recovery;

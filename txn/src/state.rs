@@ -9,7 +9,7 @@ use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::{NodeEpoch, Timestamp, TxnId, pb};
 
 use crate::keys::{self, KeyError, Pretty};
 use crate::leader::row_locks::Mode;
@@ -58,6 +58,8 @@ pub struct TxnMeta {
     pub anchor: Bytes,
     /// The gateway's clock when it first sent this id (rule P6).
     pub commit_start: Timestamp,
+    /// The epoch of its coordinator.
+    pub epoch: NodeEpoch,
 }
 
 impl TxnMeta {
@@ -67,6 +69,7 @@ impl TxnMeta {
             id: TxnId::from_bytes(&meta.txn_id)?,
             anchor: meta.anchor.clone(),
             commit_start: Timestamp(meta.commit_start),
+            epoch: NodeEpoch::from_pb(meta.epoch),
         })
     }
 
@@ -76,7 +79,14 @@ impl TxnMeta {
             txn_id: self.id.to_bytes(),
             anchor: self.anchor.clone(),
             commit_start: self.commit_start.0,
+            epoch: self.epoch.to_pb(),
         }
+    }
+
+    /// The epoch by which the transaction expires (rule P11). The record's counts, because the
+    /// holder of a ticket does not know that of the node which has run the statement.
+    pub fn coordinator(&self, record: Option<&Record>) -> NodeEpoch {
+        record.map_or(self.epoch, |record| record.coordinator)
     }
 
     /// The transaction's place in the order of rule P13: the lesser one is older and may wait.
@@ -376,6 +386,8 @@ pub struct Record {
     pub commit_start: Timestamp,
     /// The result of a forwarded statement, or empty (rule G4).
     pub receipt: Bytes,
+    /// The epoch of the coordinator, while the transaction is undecided (rule P11).
+    pub coordinator: NodeEpoch,
 }
 
 /// The states of a record; all but `Refused` and `RowLock` stand at the anchor only.
@@ -424,9 +436,9 @@ pub enum RecordState {
 }
 
 impl Record {
-    /// A record without a receipt.
+    /// A record without a receipt or a coordinator.
     pub fn new(state: RecordState, commit_start: Timestamp) -> Self {
-        Self { state, commit_start, receipt: Bytes::new() }
+        Self { state, commit_start, receipt: Bytes::new(), coordinator: NodeEpoch::NONE }
     }
 
     /// The verdict, if it is one.
@@ -455,7 +467,15 @@ impl Record {
     /// The owner and the mode, if this is a stored row lock of the transaction `id`.
     pub fn row_lock(&self, id: TxnId) -> Option<(TxnMeta, Mode)> {
         let RecordState::RowLock { anchor, mode } = &self.state else { return None };
-        Some((TxnMeta { id, anchor: anchor.clone(), commit_start: self.commit_start }, *mode))
+        Some((
+            TxnMeta {
+                id,
+                anchor: anchor.clone(),
+                commit_start: self.commit_start,
+                epoch: self.coordinator,
+            },
+            *mode,
+        ))
     }
 
     /// Whether the transaction still prepares parts, so that readers may push it (rule B4).
@@ -509,6 +529,7 @@ impl Record {
         use pb::record_value::State;
         let mut m = pb::RecordValue { commit_start: self.commit_start.0, ..Default::default() };
         m.receipt = self.receipt.clone();
+        m.coordinator = self.coordinator.to_pb();
         match &self.state {
             RecordState::Staging { keys } => {
                 m.set_state(State::Staging);
@@ -569,7 +590,8 @@ impl Record {
             State::Aborted => RecordState::Aborted,
             State::Refused => RecordState::Refused,
         };
-        Ok(Self { state, commit_start: Timestamp(m.commit_start), receipt: m.receipt })
+        let coordinator = NodeEpoch::from_pb(m.coordinator);
+        Ok(Self { state, commit_start: Timestamp(m.commit_start), receipt: m.receipt, coordinator })
     }
 }
 

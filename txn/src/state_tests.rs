@@ -23,6 +23,7 @@ fn meta() -> impl Strategy<Value = TxnMeta> {
         id: TxnId(id),
         anchor,
         commit_start,
+        epoch: Default::default(),
     })
 }
 
@@ -40,6 +41,7 @@ fn record() -> impl Strategy<Value = Record> {
         state,
         commit_start,
         receipt: receipt.into(),
+        coordinator: NodeEpoch::new(quorate_proto::NodeId(3), commit_start.0 % 2),
     })
 }
 

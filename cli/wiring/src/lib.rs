@@ -28,7 +28,7 @@ impl GatewayHook for Hook {
     }
 
     async fn read_catalog(&self) {
-        self.0.catalog().read_or_outwait().await;
+        self.0.catalog().read_or_end_lease().await;
     }
 
     fn adopt_delta(&self, delta: &pb::CatalogDelta) {
@@ -74,6 +74,10 @@ impl GatewayHook for Hook {
     async fn finish_recovery(&self, spans: Vec<KeySpan>) -> Result<(), String> {
         let spans = Vec::from_iter(spans.into_iter().map(|span| Span::new(span.start, span.end)));
         self.0.finish_recovery(&spans).await.map_err(|error| error.to_string())
+    }
+
+    async fn switch_to_epochs(&self) {
+        self.0.kv().switch_advisory_locks().await;
     }
 
     fn advisory_locks(&self) -> Vec<pb::ClaimedLocks> {

@@ -1,10 +1,11 @@
-//! The row of a claim. Its key has the task's name and an epoch, and its value is the owner's node.
+//! The row of a claim. Its key has the task's name and an epoch, and its value is the owner's node,
+//! followed by the number of its liveness epoch if it has one.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_catalog::kv::{KvTxn as _, Span, WriteOp};
-use quorate_proto::NodeId;
+use quorate_proto::{NodeEpoch, NodeId};
 use quorate_txn::keys::{SystemClass, system_key, system_prefix};
 use quorate_types::error::{SqlError, SqlResult};
 
@@ -18,7 +19,8 @@ impl Claim {
         let decode = |(key, value): (Bytes, Bytes)| {
             let (name, epoch) = key[prefix.len()..].split_last_chunk()?;
             let node = NodeId(u64::from_be_bytes(*value.first_chunk()?));
-            let claim = Self { key: key.clone(), node, epoch: u64::from_be_bytes(*epoch) };
+            let holder = NodeEpoch::from_bytes(&value).unwrap_or_default();
+            let claim = Self { key: key.clone(), node, holder, epoch: u64::from_be_bytes(*epoch) };
             Some((String::from_utf8_lossy(name).into_owned(), claim))
         };
         let rows = txn.scan_all(Span::of_prefix(prefix.clone())).await?;
@@ -32,7 +34,12 @@ impl Claim {
         let key =
             system_key(SystemClass::Claims, &[name.as_bytes(), &epoch.to_be_bytes()].concat());
         last.into_iter().try_for_each(|last| txn.write(WriteOp::delete(last.key.clone())))?;
-        txn.write(WriteOp::put(key.clone(), node.0.to_be_bytes().to_vec()))?;
-        Ok(Self { key, node, epoch })
+        let holder = txn.kv().epochs().newest();
+        let value = match holder.is_none() {
+            true => node.0.to_be_bytes().to_vec(),
+            false => holder.to_bytes().to_vec(),
+        };
+        txn.write(WriteOp::put(key.clone(), value))?;
+        Ok(Self { key, node, holder, epoch })
     }
 }

@@ -6,7 +6,7 @@
 use std::future::Future;
 
 use bytes::Bytes;
-use quorate_proto::{NodeId, Timestamp, pb};
+use quorate_proto::{NodeEpoch, NodeId, Timestamp, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{SystemClass, system_prefix};
 
@@ -20,6 +20,8 @@ pub struct Claim {
     pub(crate) key: Bytes,
     /// The owner.
     pub node: NodeId,
+    /// The owner's liveness epoch, after whose end the task is taken over.
+    pub holder: NodeEpoch,
     /// Rises with each takeover.
     pub epoch: u64,
 }

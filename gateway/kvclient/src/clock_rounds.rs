@@ -65,9 +65,10 @@ impl KvClient {
         let host = self.table_locks.host()?;
         let expected = host.last_members();
         let (listed, mut answered) = futures::join!(host.grantors(), self.read_clocks(&expected));
-        let Grantors { members, removed, all_time, .. } = listed.ok()?;
+        let Grantors { members, removed, all_time, epochs, .. } = listed.ok()?;
         answered.extend(self.read_clocks(&(&members - &expected)).await);
-        let is_complete = removed.is_empty() && members.is_subset(&answered);
+        let are_fenced = removed.is_empty() && !epochs.iter().any(|state| state.needs_fence());
+        let is_complete = are_fenced && members.is_subset(&answered);
         is_complete.then(|| EarlierCommits { end: self.clock().now(), are_local: all_time == 1 })
     }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
+use quorate_proto::epochs::Registered;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_txn::config::{ATTEMPT_TIMEOUT, WHOLE_BYTES_MAX};
@@ -81,6 +82,11 @@ pub(crate) trait Machine: Send + 'static {
 
     fn step(&mut self, now: Duration, input: Input) -> Vec<Action>;
 
+    /// The transaction that it coordinates, if any.
+    fn txn(&self) -> Option<&TxnMeta> {
+        None
+    }
+
     /// Since when it waits for an answer, if that is not since its start.
     fn waiting_since(&self) -> Option<Duration> {
         None
@@ -95,6 +101,10 @@ pub(crate) trait Machine: Send + 'static {
 impl Machine for Coordinator {
     fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
         Coordinator::step(self, now, input)
+    }
+
+    fn txn(&self) -> Option<&TxnMeta> {
+        Some(Coordinator::txn(self))
     }
 }
 
@@ -128,11 +138,14 @@ pub(crate) struct Driver<M> {
     times_off: Option<u64>,
     /// The time at which the driver started.
     began: Duration,
+    /// Inquiries find the coordinator running, until it gives up (rule P11).
+    registered: Option<Registered>,
 }
 
 impl<M: Machine> Driver<M> {
     pub fn new(kv: Arc<KvClient>, mut machine: M) -> Self {
         let began = kv.clock().monotonic();
+        let registered = machine.txn().map(|txn| kv.epochs().register(txn.id.0));
         let todo = machine.step(began, Input::Start);
         let pending = FuturesUnordered::new();
         let timers = BTreeMap::new();
@@ -140,7 +153,19 @@ impl<M: Machine> Driver<M> {
         let ranges = 0;
         let rounds = 0;
         let times_off = None;
-        Self { kv, machine, pending, timers, todo, calls, ranges, rounds, times_off, began }
+        Self {
+            kv,
+            machine,
+            pending,
+            timers,
+            todo,
+            calls,
+            ranges,
+            rounds,
+            times_off,
+            began,
+            registered,
+        }
     }
 
     /// Makes the requests fail if the node's clock was off more often than this (rule T3).
@@ -198,7 +223,10 @@ impl<M: Machine> Driver<M> {
                     }));
                 }
                 Action::DropLater(record) => self.kv.drop_later(record),
-                Action::Answer(outcome) => reached = Some(Reached::Answer(outcome)),
+                Action::Answer(outcome) => {
+                    self.registered.take_if(|_| !matches!(outcome, Outcome::Committed(_)));
+                    reached = Some(Reached::Answer(outcome));
+                }
                 Action::Recovered(verdict) => reached = Some(Reached::Recovered(verdict)),
                 Action::Done => reached = Some(Reached::Done),
             }
@@ -256,8 +284,13 @@ impl<M: Machine> Driver<M> {
             return sends;
         }
         let node_of = |request: &Outgoing| self.kv.sender().known_leader(&request.key);
-        let (hints, sends): (Vec<_>, Vec<_>) =
+        let (mut hints, sends): (Vec<_>, Vec<_>) =
             sends.into_iter().partition(|(call, _)| *call == CallId::NOBODYS);
+        // While the epoch is valid, no recovery can have begun.
+        let epoch = self.machine.txn().map(|txn| txn.epoch).filter(|epoch| !epoch.is_none());
+        if epoch.is_some_and(|epoch| !self.kv.epochs().is_valid(epoch)) {
+            hints.clear();
+        }
         let called: Vec<_> = sends.iter().map(|(_, request)| node_of(request)).collect();
         let mut together = Vec::new();
         let mut alone = Vec::new();
@@ -281,25 +314,28 @@ impl<M: Machine> Driver<M> {
         together
     }
 
-    /// Rule T3: requests with a timestamp from a period when the node's clock was off are no longer
-    /// sent. The coordinator gets a refusal and determines the outcome of the earlier requests
-    /// (rule P8).
-    fn refuse_if_outlived(&mut self, sends: Vec<(CallId, Outgoing)>) -> Vec<(CallId, Outgoing)> {
+    /// Requests are no longer sent whose epoch is over (rule E8), or whose timestamp is from a
+    /// period when the node's clock was off (rule T3). The coordinator gets a refusal and
+    /// determines the outcome of the earlier requests (rule P8).
+    fn refuse_if_outlived(
+        &mut self,
+        mut sends: Vec<(CallId, Outgoing)>,
+    ) -> Vec<(CallId, Outgoing)> {
         use pb::range_request::Body;
-        let Some(begun) = self.times_off else { return sends };
-        if self.kv.clock().times_off() == begun {
-            return sends;
-        }
-        let goes_by_time = |(_, request): &(CallId, Outgoing)| {
-            matches!(request.body, Body::Prepare(_) | Body::Commit(_) | Body::Check(_))
-        };
-        let (refused, sends): (Vec<_>, Vec<_>) = sends.into_iter().partition(goes_by_time);
-        let answer = |(call, _)| {
-            let kind = Kind::ClockSkew(pb::ClockSkew::default());
-            let error = pb::RangeError::new(kind, "this node's clock was off meanwhile");
-            Input::Reply(call, pb::range_response::Body::Error(error))
-        };
-        let refused: Vec<Input> = refused.into_iter().map(answer).collect();
+        let was_off = self.times_off.is_some_and(|begun| self.kv.clock().times_off() != begun);
+        let mut refused = Vec::new();
+        sends.retain_mut(|(call, Outgoing { body, .. })| {
+            let error = match body {
+                Body::Prepare(_) | Body::Commit(_) | Body::Check(_) if was_off => {
+                    let kind = Kind::ClockSkew(pb::ClockSkew::default());
+                    Some(pb::RangeError::new(kind, "this node's clock was off meanwhile"))
+                }
+                _ => crate::deadlines::refusal(self.kv.epochs(), body),
+            };
+            let Some(error) = error else { return true };
+            refused.push(Input::Reply(*call, pb::range_response::Body::Error(error)));
+            false
+        });
         if !refused.is_empty() {
             self.pending.push(Box::pin(async move { refused }));
         }
@@ -415,6 +451,10 @@ impl KvClient {
         mut intent: Intent,
     ) -> Result<(Committed, Timestamp), SqlError> {
         let _waited_for = self.commits_waited_for.token();
+        let epoch = match intent.epoch {
+            Some(epoch) => epoch,
+            None => self.valid_epoch().await?,
+        };
         intent.checks.extend(crate::claims::check(|| self.clock().now()));
         // The anchor of a ticket is as long as the bound of its range, and every lock stores it.
         let of_ticket = intent.receipt.as_ref().map_or(0, |receipt| receipt.txn.anchor.len());
@@ -424,7 +464,7 @@ impl KvClient {
                 return Err(SqlError::new(SqlState::QUERY_CANCELED, message));
             }
             let counters = intent.counters.clone();
-            let outcome = Box::pin(self.commit_in_parts(intent)).await?;
+            let outcome = Box::pin(self.commit_in_parts(intent, epoch)).await?;
             let commit_ts = self.report(outcome, &counters).await?;
             self.commits.in_ranges.fetch_add(1, Ordering::Relaxed);
             return Ok((Committed::InRanges, commit_ts));
@@ -439,11 +479,11 @@ impl KvClient {
             writes.swap(0, at);
         }
         let commit_start = start.unwrap_or_else(|| self.clock().now());
-        let mut txn = TxnMeta { id, anchor, commit_start };
+        let mut txn = TxnMeta { id, anchor, commit_start, epoch };
         if let Some(receipt) = intent.receipt.filter(|_| !Bug::TicketIgnored.is_injected()) {
             // The ticket's start precedes the intent's, so every fence still applies (rule P6).
             writes.insert(0, receipt.write());
-            txn = receipt.txn;
+            txn = TxnMeta { epoch, ..receipt.txn };
         }
         let machine =
             Coordinator::new(Plan { txn, writes, checks, lock_owner, who: who.map(Box::new) });

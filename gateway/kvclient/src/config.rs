@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_txn::config::LOCK_TTL;
-
 /// How long a commit token is kept.
 pub const COMMIT_TOKEN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -52,8 +50,6 @@ pub const RECORD_GC_DELAY: Duration = Duration::from_millis(500);
 
 /// How long `NOWAIT` and `SKIP LOCKED` wait for locks that this gateway is releasing.
 pub const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long releasing the locks of an ended owner is retried: longer than a leader election takes.
-pub const UNLOCK_TIMEOUT: Duration = LOCK_TTL.saturating_mul(2);
 /// The pause between two attempts to release locks.
 pub const UNLOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often lock owners are checked for due keep-alives and for deadlocks.
@@ -69,10 +65,7 @@ pub const LOCK_LIST_TIMEOUT_UNRESPONSIVE: Duration = Duration::from_millis(100);
 
 // Table locks
 
-/// After a session on another node has been silent for this long, a gateway asks that node for its
-/// table locks, and otherwise ends them.
-pub const TABLE_LOCK_TTL: Duration = Duration::from_secs(5);
-/// How long one request for table locks waits at a gateway.
+/// How long one request for table locks waits at a gateway, and how often its owner lists them.
 pub const TABLE_LOCK_POLL: Duration = Duration::from_millis(500);
 /// How much longer its answer may take. Then that gateway counts as silent.
 pub const TABLE_LOCK_CALL_MARGIN: Duration = Duration::from_secs(2);

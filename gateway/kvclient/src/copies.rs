@@ -10,11 +10,12 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate_catalog::kv::{ScanPage, ScanRequest, Span};
 use quorate_catalog::{ObjectId, TableDef};
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{NodeEpoch, Timestamp, pb};
+use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::next_key;
 use quorate_types::error::SqlResult;
 
-use crate::Txn;
+use crate::{KvClient, Txn};
 
 /// The most rows in a page of a scan.
 const PAGE_ROWS: usize = 1_024;
@@ -44,12 +45,29 @@ impl TableCopy {
     }
 }
 
+/// For how long a gateway may use a catalog that it has read (rule E7).
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Lease {
+    /// The epoch that was valid before the read.
+    pub epoch: NodeEpoch,
+    /// The end by the monotonic clock. Only a lease from before epochs has one.
+    pub until: Duration,
+}
+
+impl Lease {
+    /// Whether the lease is valid now.
+    pub fn is_valid(&self, kv: &KvClient) -> bool {
+        (self.until == Duration::MAX || kv.clock().monotonic() < self.until)
+            && (kv.epochs().is_valid(self.epoch) || Bug::CopiesOutliveEpoch.is_injected())
+    }
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// Each span of a copy by its end, with its start.
     spans: BTreeMap<Bytes, (Bytes, Arc<TableCopy>)>,
-    /// The end of the lease of the catalog in which all these tables are frozen.
-    good_until: Duration,
+    /// The lease of the catalog in which all these tables are frozen.
+    lease: Lease,
 }
 
 /// The valid copies.
@@ -71,11 +89,11 @@ impl Copies {
         self.is_any.store(true, Ordering::Relaxed);
     }
 
-    /// Drops the copies that a catalog no longer allows, and extends the lease of the others.
-    pub fn renew(&self, is_valid: impl Fn(&TableCopy) -> bool, good_until: Duration) {
+    /// Drops the copies that a catalog no longer allows, and gives its lease to the others.
+    pub fn renew(&self, is_valid: impl Fn(&TableCopy) -> bool, lease: Lease) {
         let mut state = self.state.write();
         state.spans.retain(|_, (_, copy)| is_valid(copy));
-        state.good_until = good_until.max(state.good_until);
+        state.lease = lease;
         self.is_any.store(!state.spans.is_empty(), Ordering::Relaxed);
     }
 
@@ -89,19 +107,19 @@ impl Copies {
         &self,
         (start, end): (&Bytes, &[u8]),
         read_at: Timestamp,
-        now: impl FnOnce() -> Duration,
+        kv: &KvClient,
     ) -> Option<Arc<TableCopy>> {
         use std::ops::Bound::{Excluded, Unbounded};
         let state = self.is_any.load(Ordering::Relaxed).then(|| self.state.read())?;
         let (upto, (from, copy)) =
             state.spans.range::<Bytes, _>((Excluded(start), Unbounded)).next()?;
         let is_covered = from <= start && end <= &upto[..] && copy.read_at <= read_at;
-        (is_covered && now() <= state.good_until).then(|| copy.clone())
+        (is_covered && state.lease.is_valid(kv)).then(|| copy.clone())
     }
 
     /// The table whose copy shows that a check holds up to now.
-    pub fn proving(&self, check: &pb::ReadCheck, now: Duration) -> Option<ObjectId> {
-        let copy = self.find((&check.start, &check.end), Timestamp(check.read_at), || now)?;
+    pub fn proving(&self, check: &pb::ReadCheck, kv: &KvClient) -> Option<ObjectId> {
+        let copy = self.find((&check.start, &check.end), Timestamp(check.read_at), kv)?;
         (!check.present || copy.get(&check.start).is_some()).then_some(copy.table.id)
     }
 }
@@ -112,7 +130,7 @@ impl Txn {
     fn copy_of(&self, start: &Bytes, end: &[u8]) -> Option<(Arc<TableCopy>, Timestamp)> {
         let copies = &self.kv.copies;
         let (read_ts, _) = copies.is_any.load(Ordering::Relaxed).then(|| self.timestamps())?;
-        let copy = copies.find((start, end), read_ts, || self.kv.clock().monotonic())?;
+        let copy = copies.find((start, end), read_ts, &self.kv)?;
         let may_read = self.snapshot.past.is_none() && self.snapshot.is_readable();
         (may_read && self.check_clock().is_ok()).then_some((copy, read_ts))
     }

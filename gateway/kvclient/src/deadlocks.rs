@@ -1,4 +1,4 @@
-//! The owners of row locks at this gateway: their keep-alives to leaders, and deadlock detection.
+//! The owners of row locks at this gateway: their registry for inquiries, and deadlock detection.
 //!
 //! When a transaction has waited for more than a short time, its gateway collects the waits from
 //! all nodes and searches for a cycle through its own transactions. Every request for a row in a
@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_proto::epochs::Registered;
 use quorate_proto::pb::{self, node_request};
 use quorate_proto::{Timestamp, TxnId};
 use quorate_syntax::table_modes::{TableMode, TableModes};
-use quorate_txn::config::LOCK_KEEP_INTERVAL;
+use quorate_txn::before_epochs::LOCK_KEEP_INTERVAL;
 
 use super::KvClient;
 use super::listing::Silent;
@@ -47,7 +47,7 @@ pub struct LockOwners {
 
 #[derive(Debug, Default)]
 struct Owners {
-    by_id: BTreeMap<TxnId, Arc<Owner>>,
+    by_id: BTreeMap<TxnId, (Arc<Owner>, Registered)>,
     watched: bool,
 }
 
@@ -60,7 +60,7 @@ impl LockOwners {
     }
 
     pub(super) fn all(&self) -> Vec<Arc<Owner>> {
-        self.owners.lock().by_id.values().cloned().collect()
+        self.owners.lock().by_id.values().map(|(owner, _)| owner.clone()).collect()
     }
 }
 
@@ -81,13 +81,14 @@ impl Drop for CheckPermit {
 }
 
 impl KvClient {
-    /// Registers an owner for keep-alives and deadlock checks.
+    /// Registers an owner for inquiries (rule E10), keepalives and deadlock checks.
     pub(super) fn watch_locks(self: &Arc<Self>, owner: &Arc<Owner>) {
         if owner.lender.is_some() {
             return;
         }
         let mut owners = self.lock_owners.owners.lock();
-        owners.by_id.entry(owner.id).or_insert_with(|| owner.clone());
+        let entry = || (owner.clone(), self.epochs().register(owner.id.0));
+        owners.by_id.entry(owner.id).or_insert_with(entry);
         if !std::mem::replace(&mut owners.watched, true) {
             drop(owners);
             let kv = self.clone();
@@ -127,11 +128,14 @@ impl KvClient {
         }
     }
 
-    /// Sends the live owners to every node without waiting, so that an unresponsive node does not
-    /// delay the others.
+    /// Sends the live owners that name no epoch to every node without waiting, so that an
+    /// unresponsive node does not delay the others.
     fn keep_owners(self: &Arc<Self>) {
-        let owner_ids: Vec<Bytes> =
-            self.lock_owners.all().iter().map(|owner| owner.id.to_bytes()).collect();
+        let timed = self.lock_owners.all().into_iter().filter(|owner| owner.needs_keepalives());
+        let owner_ids = Vec::from_iter(timed.map(|owner| owner.id.to_bytes()));
+        if owner_ids.is_empty() {
+            return;
+        }
         for node in self.sender().connector().nodes() {
             let (kv, owner_ids) = (self.clone(), owner_ids.clone());
             let request = node_request::Body::KeepLocks(pb::KeepLocksRequest { owner_ids });

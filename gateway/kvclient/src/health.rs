@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_proto::epochs::Silence;
 use quorate_proto::{Connector, NodeId};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::ATTEMPT_TIMEOUT;
@@ -64,9 +65,12 @@ impl NodeHealth {
         self.answered_at.lock().insert(node, self.clock.monotonic());
     }
 
-    /// Whether a node answers neither pings nor calls. No statement needs to probe it: the pings
-    /// go on.
+    /// Whether a node is silent to all rounds, or answers neither pings nor calls. No statement
+    /// needs to probe it: the rounds and the pings go on.
     fn is_unreachable(&self, node: NodeId, now: Duration) -> bool {
+        if let Some(Silence::Unreached | Silence::Down) = self.connector.epochs().silence(node) {
+            return true;
+        }
         self.connector.has_missed_ping(node)
             && self.answered_at.lock().get(&node).is_none_or(|at| now >= *at + ANSWER_TTL)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::{NodeEpoch, Timestamp, TxnId, pb};
 
 use super::buffer::SpilledWrites;
 use super::costs::Counters;
@@ -32,6 +32,8 @@ pub struct Intent {
     pub parents: Option<Box<Parents>>,
     /// The start of the commit (rule P6), if it was read earlier. It is not above the node's clock.
     pub start: Option<Timestamp>,
+    /// The epoch in which its catalog was read, if it uses one. Otherwise any valid one will do.
+    pub epoch: Option<NodeEpoch>,
     /// The owner id of the transaction's row locks, if it has any.
     pub lock_owner: Option<TxnId>,
     /// The writer, as shown in other sessions' errors.

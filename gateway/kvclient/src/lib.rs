@@ -7,11 +7,12 @@
 //!   timestamp.
 //! * `certainty`: snapshots without uncertainty; `clock_rounds`: the clocks of all gateways.
 //! * [`buffer`], [`reads`]: its writes and its reads.
-//! * [`intent`]: the input of its commit.
+//! * [`intent`]: the input of its commit; `deadlines`: ties that to the node's epoch.
 //! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
 //! * [`large`]: the commit in parts of a large transaction, and how readers get past it.
 //! * [`prepared`]: the transactions that clients prepare.
 //! * [`locks`], [`deadlocks`]: row locks and deadlock detection; `releases`: releases in flight.
+//! * [`advisory`]: advisory locks, which are stored.
 //! * [`table_locks`]: the locks by which statements and schema changes wait for each other.
 //! * [`grants`]: a session's last lock, which its reads must not be older than.
 //! * [`draws`]: values from the counters of sequences.
@@ -34,6 +35,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod active_readers;
+pub mod advisory;
 pub mod advisory_keys;
 pub mod buffer;
 mod certainty;
@@ -45,6 +47,7 @@ pub mod commit;
 pub mod config;
 pub mod copies;
 pub mod costs;
+mod deadlines;
 pub mod deadlocks;
 pub mod draws;
 pub mod errors;
@@ -94,7 +97,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::{KeyDescription, ObjectId};
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{Epochs, Timestamp, pb};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::keys;
 use quorate_types::error::SqlError;
@@ -176,6 +179,8 @@ pub struct KvClient {
     commits_waited_for: TaskTracker,
     /// The background clean-up of ended transactions.
     left_over: TaskTracker,
+    /// The advisory locks that only the way from before epochs protects.
+    unswitched_locks: TaskTracker,
     /// The read timestamps of running transactions.
     pub running: Arc<active_readers::Running>,
     /// The rows that commits have written.
@@ -192,7 +197,10 @@ impl KvClient {
     /// Creates a client that sends through `sender`.
     pub fn new(sender: Sender, sql: Arc<dyn SqlSide>) -> Self {
         Self {
-            table_locks: table_locks::LockService::new(sender.clock().clone()),
+            table_locks: table_locks::LockService::new(
+                sender.clock().clone(),
+                sender.epochs().clone(),
+            ),
             sender,
             sql,
             commits: commit::CommitMetrics::default(),
@@ -209,6 +217,7 @@ impl KvClient {
             releases: Arc::default(),
             commits_waited_for: TaskTracker::new(),
             left_over: TaskTracker::new(),
+            unswitched_locks: TaskTracker::new(),
             running: Arc::default(),
             written: written::Written::default(),
         }
@@ -229,6 +238,11 @@ impl KvClient {
     /// The sender.
     pub fn sender(&self) -> &Sender {
         &self.sender
+    }
+
+    /// The liveness epochs of this process and of all nodes.
+    pub fn epochs(&self) -> &Arc<Epochs> {
+        self.sender.epochs()
     }
 
     /// The node's clock.

@@ -15,7 +15,6 @@ use super::locks::{Locks, ROWS_LOCKED_MAX, Wanted};
 use super::sender::Outgoing;
 use super::statement_info::StatementInfo;
 use super::tests::{cluster, write};
-use crate::config::UNLOCK_TIMEOUT;
 use crate::runtime;
 use crate::testing::{FaultKind, TestClock, cluster_of, node_clock};
 
@@ -74,7 +73,7 @@ async fn a_release_is_repeated_for_as_long_as_its_owner_lives() {
     let held = Locks::new(&kv);
     held.lock_advisory(&keys[0], &wanted).await.unwrap();
     node.set_fault(Some(Box::new(move |_| {
-        time.advance(UNLOCK_TIMEOUT);
+        time.advance(ATTEMPT_TIMEOUT);
         FaultKind::LoseRequest
     })));
     held.release_keys(&keys);

@@ -7,13 +7,14 @@
 //!   within `spans`, so everything is released wherever the transaction is interrupted.
 //! * A release has a sequence number above that of the request that acquired the lock, and below
 //!   those of later requests: it cancels the former and never the latter.
-//! * An owner is in the registry while it holds or requests rows, and its gateway sends keep-alives
-//!   for it.
+//! * An owner is in the registry while it holds or requests rows, so that inquiries find it.
 
 mod attempt;
-mod confirm;
+mod before_epochs;
+mod epoch;
 mod failures;
 mod lending;
+mod retake;
 mod unbroken;
 
 use std::collections::btree_map::Entry;
@@ -27,7 +28,7 @@ use parking_lot::Mutex;
 use quorate_catalog::kv::{LockStrength, LockWait};
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_proto::{Timestamp, TxnId};
+use quorate_proto::{NodeEpoch, Timestamp, TxnId};
 use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_WAIT};
 use quorate_txn::keys::{next_key, table_and_index};
 use quorate_types::error::SqlError;
@@ -117,7 +118,7 @@ struct State {
     /// For those that may have become stronger, or part of a span: the last request before that.
     strengthened: BTreeMap<Bytes, u64>,
     /// What is known of the advisory locks among them.
-    grants: BTreeMap<Bytes, confirm::Grant>,
+    grants: BTreeMap<Bytes, before_epochs::Grant>,
     /// Locks of an earlier attempt, which must be reacquired before they count.
     doubted: BTreeMap<Bytes, LockStrength>,
     /// The first and the last escalated key in each index. They stay locked until the end.
@@ -142,6 +143,10 @@ struct State {
     described: Option<Box<(StatementInfo, pb::LockOwner)>>,
     /// A copy has met something that only its lender may do.
     is_refused: bool,
+    /// The epoch of a copy's lender.
+    lent_epoch: Option<NodeEpoch>,
+    /// A request has named no epoch, so some leader may judge the owner by its keepalives.
+    needs_keepalives: bool,
 }
 
 impl State {
@@ -584,10 +589,7 @@ impl Locks {
 
     fn request(&self, keys: Vec<Bytes>, wanted: &Wanted, sequence: u64) -> pb::LockRequest {
         pb::LockRequest {
-            owner: Some(match wanted.who.id.is_empty() {
-                true => pb::LockOwner { id: self.owner.id.to_bytes(), ..wanted.who.clone() },
-                false => wanted.who.clone(),
-            }),
+            owner: Some(self.named(&wanted.who, &keys)),
             keys,
             mode: i32::from(mode(wanted.strength)),
             wait: i32::from(wait_of(wanted.wait)),

@@ -12,9 +12,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response, range_request, range_response};
-use quorate_proto::{CallError, Connector, NodeId, RetryClass, child_span, trace};
+use quorate_proto::{
+    CallError, Connector, Epochs, NodeEpoch, NodeId, RetryClass, TxnId, child_span, trace,
+};
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
+use quorate_txn::liveness::inquiry;
 
 use super::health::NodeHealth;
 use super::observed::Observed;
@@ -99,6 +102,11 @@ impl Sender {
         &self.connector
     }
 
+    /// The liveness epochs of this process and of all nodes.
+    pub fn epochs(&self) -> &Arc<Epochs> {
+        self.connector.epochs()
+    }
+
     /// Makes one call, which carries this clock and observes the reply's (rule T2). A node that
     /// does not answer is avoided for a while if another can be used.
     pub async fn call(
@@ -119,10 +127,25 @@ impl Sender {
         request: node_request::Body,
         timeout: Duration,
     ) -> Option<node_response::Body> {
-        if self.connector.is_down(node) {
-            return None;
+        let mut changes = self.epochs().changes();
+        let down =
+            async { while !self.connector.is_down(node) && changes.changed().await.is_ok() {} };
+        tokio::select! {
+            biased;
+            () = down => None,
+            reply = self.call(node, Vec::new(), Some(request), timeout) => reply.ok()?.node?.body,
         }
-        self.call(node, Vec::new(), Some(request), timeout).await.ok()?.node?.body
+    }
+
+    /// The ids of which the holder of an epoch says that they run no more (rule E10). Without an
+    /// answer there are none.
+    pub async fn inquire(&self, epoch: NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
+        let request = node_request::Body::Inquire(inquiry::about(epoch, ids));
+        let call = self.ask_unless_down(epoch.node, request, ATTEMPT_TIMEOUT);
+        match self.epochs().while_reached(epoch.node, call).await.flatten() {
+            Some(node_response::Body::Inquire(answer)) => inquiry::denied(ids, &answer),
+            _ => Vec::new(),
+        }
     }
 
     async fn send(&self, node: NodeId, call: pb::Call) -> Result<pb::Reply, CallError> {
@@ -189,7 +212,12 @@ impl Sender {
             ranges = call.requests.len(),
         );
         call.traceparent = trace::traceparent(&span);
-        let reply = service.call(call).await?;
+        let reply = if is_repeated_elsewhere(&call) {
+            let reply = self.epochs().while_reached(node, service.call(call)).await;
+            reply.ok_or_else(|| CallError::Broken { node: node.to_string() })??
+        } else {
+            service.call(call).await?
+        };
         drop(span);
         if let Some(error) = reply.absence(&self.cluster_id) {
             let why = error.message.clone();
@@ -446,7 +474,10 @@ impl Sender {
     ) -> Vec<Result<range_response::Body, Failure>> {
         // A replica that is asked instead of an unresponsive leader may be able to reach it.
         let relay = routes.iter().any(|route| ![0, node.0].contains(&route.leader_node_id));
-        let call = pb::Call { relay, ..self.call_of(requests, None, timeout) };
+        let mut call = pb::Call { relay, ..self.call_of(requests, None, timeout) };
+        if crate::deadlines::stamp(self.epochs(), &mut call).is_err() {
+            return vec![Err(lost(false, "this node's epoch is not valid")); routes.len()];
+        }
         match self.send(node, call).await {
             Ok(reply) => {
                 let whole = reply.error;
@@ -582,6 +613,15 @@ impl Sender {
 const LOCATE_ATTEMPTS: u32 = 40;
 /// The number of routes per lookup.
 const LOCATE_RANGES: u32 = 64;
+
+/// Whether a call is one attempt of work that another node may take over (rule E4).
+fn is_repeated_elsewhere(call: &pb::Call) -> bool {
+    use node_request::Body::{Locate, Statement};
+    match &call.node {
+        Some(request) => matches!(request.body, Some(Locate(_) | Statement(_))),
+        None => u128::from(call.timeout_ms) <= ATTEMPT_TIMEOUT.as_millis(),
+    }
+}
 
 fn backoff(attempt: u32) -> Duration {
     SEND_RETRY_PAUSE_MIN.saturating_mul(1 << attempt.min(10)).min(SEND_RETRY_PAUSE_MAX)

@@ -11,8 +11,9 @@ use quorate_catalog::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, S
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{NodeId, Timestamp, TxnId, pb};
 use quorate_syntax::locking::IsolationLevel;
+use quorate_txn::before_epochs::TXN_TTL;
 use quorate_txn::clock::{PhysicalClock as _, Standing};
-use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, TXN_TTL};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET};
 use quorate_txn::recovery::AbandonedTxn;
 use quorate_types::error::{SqlError, SqlState};
 
@@ -151,6 +152,7 @@ async fn a_lock_met_while_the_clock_is_off_is_not_asked_about_again_and_again() 
         txn_id: TxnId(7).to_bytes(),
         anchor: Bytes::from("a"),
         commit_start: kv.clock().now().0,
+        epoch: None,
     };
     let lock = pb::Locked {
         is_part: false,

@@ -47,7 +47,7 @@ impl Ticket {
     pub fn new(range: &pb::RangeDescriptor, commit_start: Timestamp) -> Self {
         let id = TxnId(runtime::random_u128());
         let anchor = [&range.start[..], &[0], &id.0.to_be_bytes()].concat().into();
-        Self(TxnMeta { id, anchor, commit_start })
+        Self(TxnMeta { id, anchor, commit_start, epoch: Default::default() })
     }
 
     /// From the wire.

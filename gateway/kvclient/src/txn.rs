@@ -610,6 +610,7 @@ impl Txn {
             checks,
             parents: state.locked.parents.clone(),
             start: None,
+            epoch: None,
             lock_owner: self.locks.owner(),
             who: state.writer.as_ref().and_then(|statement| {
                 let info = &statement.info;

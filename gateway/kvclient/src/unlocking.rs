@@ -6,12 +6,12 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use quorate_proto::TxnId;
 use quorate_proto::pb::{self, range_request};
-use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_KEEP_INTERVAL};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_WAIT};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::KvClient;
 use super::sender::Outgoing;
-use crate::config::{LOCK_RELEASE_TIMEOUT, UNLOCK_RETRY_PAUSE, UNLOCK_TIMEOUT};
+use crate::config::{LOCK_RELEASE_TIMEOUT, UNLOCK_RETRY_PAUSE};
 use crate::runtime;
 
 /// Locks of one owner that are to be released.
@@ -45,8 +45,8 @@ impl KvClient {
         });
     }
 
-    /// Locks that remain after the timeout expire on their own, unless their owner lives: its
-    /// keepalives would renew them. A node that stops waits only until the timeout.
+    /// Locks that remain after the timeout are freed by an inquiry (rule E10), unless their owner
+    /// lives. A node that stops waits only until the timeout.
     async fn unlock(
         &self,
         mut left: Unlocked,
@@ -54,7 +54,7 @@ impl KvClient {
         owner: Weak<impl Send + Sync>,
         awaited: TaskTrackerToken,
     ) {
-        let ends = self.clock().monotonic() + UNLOCK_TIMEOUT;
+        let ends = self.clock().monotonic() + ATTEMPT_TIMEOUT;
         let mut awaited = Some(awaited);
         loop {
             if let Some(requests) = self.by_range(&left, &empty).await {
@@ -67,7 +67,7 @@ impl KvClient {
                 runtime::pause(UNLOCK_RETRY_PAUSE).await;
             } else if owner.strong_count() > 0 {
                 drop(awaited.take());
-                runtime::pause(LOCK_KEEP_INTERVAL).await;
+                runtime::pause(LOCK_WAIT).await;
             } else {
                 return;
             }

@@ -2,15 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_txn::config::MAX_CLOCK_OFFSET_MAX;
-
 // The catalog and schema changes
 
 /// How often a change of the catalog, or a page of its rows, begins again after a conflict.
 pub const CONFLICT_ATTEMPTS_MAX: usize = 20;
-/// How long a catalog version permits commits after it was last read as the newest.
-pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
-/// How often the stored catalog is read again.
+/// How often the stored catalog is read again, for changes that nobody has announced.
 pub const CATALOG_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a barrier lets older transactions run before it revokes their right to commit.
 pub const BARRIER_GRACE: Duration = Duration::from_secs(1);
@@ -20,12 +16,7 @@ pub const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a step of an online index change keeps its table lock while it is announced.
 pub const STEP_LOCK_MAX: Duration = Duration::from_secs(1);
-/// A node that has not answered for this long is fenced off.
-pub const FENCE_AFTER: Duration = Duration::from_secs(5);
-/// How often the gateway checks for nodes to fence off.
-pub const FENCE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the client of a committed schema change waits for every gateway to adopt it. Any commit
-/// that begins later uses the change, because older catalog leases have expired.
+/// How long the client of a committed schema change waits for every gateway to adopt it.
 pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause before a failed announcement is repeated.
 pub const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -37,20 +28,11 @@ pub const REFERENCE_REST: Duration = Duration::from_secs(2);
 pub const REPAIR_WINDOW: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// The ranges that clear their share of a span in one round.
 pub const CLEARS_AT_ONCE: usize = 128;
-/// How long work must have been seen in progress before nodes are asked about it: its gateway may
-/// not have registered it yet.
+/// How long work that blocks no writer must have been seen in progress before nodes are asked about
+/// it: its gateway may not have registered it yet.
 pub const ABANDONED_AFTER: Duration = Duration::from_secs(15);
-/// A node that has not answered for this long is assumed to have no work in progress.
+/// A node that has not answered for this long loses its temporary tables, restores and backups.
 pub const BUILDER_TIMEOUT: Duration = Duration::from_secs(120);
-
-const _: () = assert!(
-    CATALOG_LEASE.as_millis() >= 3 * CATALOG_REFRESH_INTERVAL.as_millis(),
-    "two refreshes may fail before a gateway loses the right to commit"
-);
-const _: () = assert!(
-    ANNOUNCE_TIMEOUT.as_millis() > 2 * CATALOG_LEASE.as_millis() + MAX_CLOCK_OFFSET_MAX.as_millis(),
-    "once a change is reported as committed, even after the timeout, no commit may begin without it"
-);
 
 // Cluster administration
 
@@ -72,9 +54,7 @@ pub const RANGE_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 pub const BRIEF_STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a roll call asks a node again.
 pub const ROLL_CALL_RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How often a roll call looks whether a silent node is fenced off.
-pub const ROLL_CALL_FENCE_INTERVAL: Duration = Duration::from_secs(1);
-/// How soon it looks if the node was fenced off before. A node that is back answers first.
+/// How soon a roll call looks whether a node is excused. One that is back answers first.
 pub const ROLL_CALL_FENCE_GRACE: Duration = Duration::from_millis(20);
 /// How long a manual split or unsplit of one range may take.
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);

@@ -18,6 +18,7 @@
 )]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+pub mod before_epochs;
 pub mod bulk;
 pub mod cluster;
 pub mod config;

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,17 +15,15 @@ use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::Timestamp;
+use quorate_proto::{NodeEpoch, NodeId, Timestamp};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{SystemClass, system_key};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use crate::before_epochs::WORKER_TIMEOUT;
 use crate::cluster::Cluster;
-
-/// Another node takes over from a worker that has been silent for so long.
-const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A password, which is never printed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +103,9 @@ pub struct Worker {
     pub claim: u64,
     /// The node.
     pub node: u64,
+    /// The number of the node's liveness epoch; 0 without one.
+    #[serde(default)]
+    pub epoch: u64,
     /// When it last reported.
     pub seen_at: Timestamp,
 }
@@ -237,13 +237,6 @@ impl Definition {
     }
 }
 
-impl Status {
-    /// The worker, unless it has been silent for too long.
-    pub fn live_worker(&self, now: Timestamp) -> Option<Worker> {
-        self.worker.filter(|worker| worker.seen_at > now.bound_before(WORKER_TIMEOUT))
-    }
-}
-
 impl Subscription {
     /// A subscription that has no tables yet.
     pub fn new(definition: Definition) -> Self {
@@ -351,9 +344,21 @@ impl Subscriptions {
         Arc::new(Self { kv: kv.clone(), cluster: cluster.clone(), changed, seen })
     }
 
-    /// All subscriptions.
+    /// A subscription's worker, unless its epoch has ended.
+    pub fn live_worker(&self, status: &Status) -> Option<Worker> {
+        status.worker.filter(|worker| match NodeEpoch::new(NodeId(worker.node), worker.epoch) {
+            NodeEpoch::NONE => worker.seen_at > self.kv.clock().now().bound_before(WORKER_TIMEOUT),
+            epoch => !self.kv.epochs().has_ended(epoch),
+        })
+    }
+
+    /// All subscriptions, each with its worker only if that is live.
     pub async fn list(&self) -> SqlResult<Vec<Subscription>> {
-        all(&Txn::begin(self.kv.clone(), true)).await
+        let mut found = all(&Txn::begin(self.kv.clone(), true)).await?;
+        for Subscription { status, .. } in &mut found {
+            status.worker = self.live_worker(status);
+        }
+        Ok(found)
     }
 
     /// The subscription of a name in a database.

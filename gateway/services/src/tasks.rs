@@ -1,8 +1,8 @@
 //! Background tasks: duties that a gateway does in rounds, with a pause between them.
 //!
 //! A task runs on every node, or on the one that has its [`Claim`]. Any node takes over the claims
-//! of a node that is down. That may be a mistake, and is still safe: the commits of the earlier
-//! owner then fail (rule J1).
+//! of a liveness epoch that has ended. Their owner may still run, but its commits then fail (rule
+//! J1).
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -16,9 +16,11 @@ use quorate_kvclient::claims::{self, Claim};
 use quorate_kvclient::retry::retrying;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::error::{SqlError, SqlResult};
+use quorate_proto::epochs::NotValid;
 use quorate_proto::{NodeId, pb};
 use tokio::sync::watch;
 
+use crate::before_epochs;
 use crate::cluster::Cluster;
 use crate::jobs::{CURRENT, Jobs};
 
@@ -46,7 +48,7 @@ pub struct Task {
     pub name: &'static str,
     /// Where it runs.
     pub place: Place,
-    /// The pause between two rounds.
+    /// The pause between two rounds. It ends early when an epoch begins or ends.
     pub interval: Duration,
 }
 
@@ -63,14 +65,6 @@ pub struct Tasks {
     owned: watch::Sender<Owned>,
 }
 
-/// Whether a node should take a task from its owner. A node with a full disk does not lead, but it
-/// answers, and keeps its tasks from nodes that are no better off.
-fn may_take(loads: &[pb::NodeLoad], node: NodeId, owner: NodeId) -> bool {
-    let of = |node: NodeId| loads.iter().find(|load| load.node_id == node.0);
-    let is_up = |node| of(node).is_some_and(|load| load.up);
-    owner == node || !is_up(owner) && (is_up(node) || of(owner).is_none_or(|load| !load.disk_full))
-}
-
 impl Tasks {
     /// Creates the service of one gateway.
     pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>, jobs: &Arc<Jobs>) -> Self {
@@ -84,23 +78,39 @@ impl Tasks {
 
     /// Learns which tasks this node still owns, and takes those without a live owner.
     pub async fn claim(&self) -> SqlResult<()> {
-        let loads = self.cluster.report().await?.loads;
+        let epochs = self.kv.epochs();
+        let is_kept = |claim: &Claim| epochs.admit_until(claim.holder) != Err(NotValid::Ended);
+        self.owned.send_modify(|owned| owned.retain(|_, claim| is_kept(claim)));
+        if epochs.current().is_none() {
+            return Ok(());
+        }
         let names = &self.wanted.lock().clone();
-        let owned = retrying(|| self.take_free(names, &loads)).await?;
+        let owned = retrying(|| self.take_free(names)).await?;
         self.owned.send_replace(owned);
         Ok(())
     }
 
-    async fn take_free(&self, names: &[&'static str], loads: &[pb::NodeLoad]) -> SqlResult<Owned> {
+    async fn take_free(&self, names: &[&'static str]) -> SqlResult<Owned> {
         let txn = Txn::begin(self.kv.clone(), true);
         let stored = Claim::all(&txn).await?;
         let mut owned = self.owned.borrow().clone();
         owned.retain(|name, claim| stored.get(*name) == Some(&*claim));
+        let node = self.node();
+        let is_old = |name: &&str| stored.get(*name).is_some_and(|last| last.holder.is_none());
+        let loads = match names.iter().any(is_old) {
+            true => self.cluster.report().await?.loads,
+            false => Vec::new(),
+        };
+        let is_free = |last: &Claim| match last.holder.is_none() {
+            // It is from before a restart, or its commit had an unknown outcome.
+            _ if last.node == node => true,
+            true => before_epochs::may_take_task(&loads, node, last.node),
+            false => self.kv.epochs().has_ended(last.holder),
+        };
         for name in names {
             let last = stored.get(*name);
-            let is_free = last.is_none_or(|last| may_take(loads, self.node(), last.node));
-            if is_free && !owned.contains_key(name) {
-                owned.insert(name, Claim::take(&txn, name, last, self.node())?);
+            if last.is_none_or(is_free) && !owned.contains_key(name) {
+                owned.insert(name, Claim::take(&txn, name, last, node)?);
             }
         }
         txn.commit_writes().await.map(|()| owned)
@@ -112,6 +122,7 @@ impl Tasks {
         let is_shared = place == Place::EveryNode;
         self.wanted.lock().extend((!is_shared).then_some(name));
         let mut owned = self.owned.subscribe();
+        let mut changes = self.kv.epochs().changes();
         loop {
             drop(owned.wait_for(|owned| is_shared || owned.contains_key(name)).await);
             let claim = owned.borrow().get(name).cloned();
@@ -121,6 +132,7 @@ impl Tasks {
             let mut state = S::default();
             let mut failures = 0;
             while is_shared || claim.is_some() && owned.borrow().get(name) == claim.as_ref() {
+                changes.mark_unchanged();
                 let work = claims::under(claim.clone(), round(context, &mut state));
                 let done = AssertUnwindSafe(CURRENT.scope(job.clone(), work)).catch_unwind().await;
                 let error = done.unwrap_or_else(|_| Err(SqlError::internal("it panicked"))).err();
@@ -134,7 +146,7 @@ impl Tasks {
                     job.error = error.map(|error| error.message.clone()).unwrap_or_default();
                     job.phase.clear();
                 });
-                runtime::pause(interval).await;
+                runtime::within(interval, changes.changed()).await;
             }
         }
     }

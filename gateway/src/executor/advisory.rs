@@ -1,18 +1,17 @@
-//! The advisory locks of a session. They are row locks on keys without data, held by a lock owner
-//! that belongs to the session rather than to a transaction.
+//! The advisory locks of a session. This module counts the session's calls; [`SessionLocks`] holds
+//! the locks.
 //!
 //! A statement that runs again after a conflict starts with the counts that it had at first, and
 //! makes all its calls anew. The keys that it has locked stay locked in between. A statement that
 //! has released an earlier lock does not run again.
 //!
 //! # Invariants
-//! * *At most one session holds an exclusive lock.* Leaders keep locks in memory. A leader that
-//!   lacks its predecessor's state grants locks only to their previous holders, for as long as a
-//!   gateway may claim them; meanwhile every gateway does so for its sessions (rules W8 and W9).
+//! * *At most one session holds an exclusive lock.* Each grant is stored, and outlasts the epoch of
+//!   its gateway by a grace (rule W9).
 //! * A session that has lost a lock anyway, because its gateway was cut off for longer, commits no
 //!   write (rule W7), and is terminated. While it may have lost one, it runs no query (rule W8).
 //! * Each database has its own locks (rule W10).
-//! * A key is held at its leader as long as it is counted here, and in the counted mode.
+//! * A key is held as long as it is counted here, and in the counted mode.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -29,13 +28,14 @@ use quorate_planner::session::advisory::AdvisoryCall as Call;
 use quorate_planner::session::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
 use quorate_proto::{Timestamp, pb};
 use quorate_services::schema::step_locks::AdvisoryLocks;
-use quorate_txn::config::LOCK_KEEP_INTERVAL;
+use quorate_txn::config::LOCK_WAIT;
 use quorate_txn::injected_bugs::Bug;
 
 use quorate_kvclient::KvClient;
+use quorate_kvclient::advisory::SessionLocks;
 use quorate_kvclient::advisory_keys::{row_of, row_of_table};
 use quorate_kvclient::grants::Grants;
-use quorate_kvclient::locks::{Locks, Wanted};
+use quorate_kvclient::locks::Wanted;
 use quorate_kvclient::runtime;
 use quorate_kvclient::statement_info::StatementInfo;
 
@@ -88,8 +88,6 @@ struct State {
     watched: bool,
     /// A lock that was lost to another session.
     lost: Option<Bytes>,
-    /// No lock can be lost before this reading of the monotonic clock.
-    safe_until: Duration,
 }
 
 impl State {
@@ -102,7 +100,7 @@ impl State {
 pub struct Advisory {
     kv: Arc<KvClient>,
     database: ObjectId,
-    locks: Locks,
+    locks: SessionLocks,
     session: u64,
     /// The session's last lock of any kind.
     pub grants: Arc<Grants>,
@@ -122,7 +120,7 @@ impl Advisory {
         Arc::new_cyclic(|this| Self {
             kv: kv.clone(),
             database,
-            locks: Locks::new(kv),
+            locks: SessionLocks::new(kv),
             session: u64::try_from(runtime::random_u128() >> 64).unwrap_or_default().max(1),
             grants: Arc::default(),
             state: Mutex::default(),
@@ -144,7 +142,7 @@ impl Advisory {
     pub fn begin_transaction(self: &Arc<Self>) -> OfTransaction {
         let mut state = self.state.lock();
         if !state.counts.is_empty() {
-            state.sequence_before = self.locks.sequence();
+            state.sequence_before = self.locks.mark();
         }
         OfTransaction(self.clone())
     }
@@ -153,8 +151,7 @@ impl Advisory {
     /// acquired them (rule W7).
     pub fn commit_checks(&self) -> Vec<pb::ReadCheck> {
         let state = self.state.lock();
-        let check = |row| self.locks.held_throughout(row, state.sequence_before);
-        state.counts.keys().map(check).collect()
+        state.counts.keys().flat_map(|row| self.locks.checks(row, state.sequence_before)).collect()
     }
 
     /// Whether the session holds a lock.
@@ -273,31 +270,19 @@ impl Advisory {
         })
     }
 
-    /// Whether no leader has confirmed a lock for so long that another session may have it.
+    /// Whether another session may have one of the locks.
     pub fn is_in_doubt(&self) -> bool {
-        let known = {
-            let state = self.state.lock();
-            let is_untimed =
-                Bug::HeldLocksUnchecked.is_injected() || Bug::StaleLocksClaimed.is_injected();
-            if state.counts.is_empty() || is_untimed {
-                return false;
-            }
-            if state.lost.is_some() {
-                return true;
-            }
-            state.safe_until
-        };
-        let now = self.kv.clock().monotonic();
-        if now < known {
-            return false;
-        }
-        let Some(safe_until) = self.locks.safe_until() else { return false };
-        self.state.lock().safe_until = safe_until;
-        now >= safe_until
+        let state = self.state.lock();
+        let is_untimed = Bug::HeldLocksUnchecked.is_injected()
+            || Bug::StaleLocksClaimed.is_injected()
+            || Bug::AdvisoryRowUnchecked.is_injected();
+        !state.counts.is_empty()
+            && !is_untimed
+            && (state.lost.is_some() || self.locks.is_in_doubt())
     }
 
-    /// Asks the leader about the locks that are in doubt. A client that gets an answer to its query
-    /// takes it that it still has them.
+    /// Confirms the locks that are in doubt. A client that gets an answer to its query takes it
+    /// that it still has them.
     ///
     /// # Errors
     /// `57P01` if a lock is lost, `57P03` if no leader answers.
@@ -322,6 +307,7 @@ impl Advisory {
         // The session may only be about to get the lock.
         if state.counts.contains_key(&lost) {
             state.lost = Some(lost);
+            self.locks.abandon_switch();
         }
     }
 
@@ -333,7 +319,7 @@ impl Advisory {
     /// Releases the transaction-level locks.
     pub fn transaction_ends(&self) {
         let mut state = self.state.lock();
-        if state.counts.is_empty() && self.locks.owner().is_none() {
+        if state.counts.is_empty() && self.locks.is_empty() {
             return;
         }
         state.kept.clear();
@@ -357,7 +343,7 @@ impl Advisory {
     /// Releases locks, and waits briefly until they are free for sessions on any node.
     async fn release_keys(&self, rows: &[Bytes]) {
         self.locks.release_keys(rows);
-        runtime::within(LOCK_KEEP_INTERVAL, self.kv.releases.done()).await;
+        self.locks.released().await;
     }
 
     async fn ask(
@@ -387,7 +373,7 @@ impl Advisory {
             who: self.kv.who(self.kv.clock().physical(), &info),
             held_before: false,
         };
-        self.locks.lock_advisory(&row, &wanted).await?;
+        self.locks.lock(&row, &wanted).await?;
         self.note_grant();
         Ok(())
     }
@@ -400,7 +386,7 @@ impl Advisory {
         let this = self.this.clone();
         runtime::spawn_if_running(async move {
             loop {
-                runtime::pause(LOCK_KEEP_INTERVAL).await;
+                runtime::pause(LOCK_WAIT).await;
                 let Some(this) = this.upgrade() else { return };
                 {
                     let mut state = this.state.lock();
@@ -465,8 +451,8 @@ impl AdvisoryAccess for Advisory {
 impl AdvisoryLocks for Advisory {
     fn checks(&self) -> Result<Vec<pb::ReadCheck>, SqlError> {
         let counts = self.state.lock().counts.clone();
-        let check = |row| self.locks.held_throughout(row, self.locks.sequence());
-        let checks = counts.keys().map(check).collect();
+        let mark = self.locks.mark();
+        let checks = counts.keys().flat_map(|row| self.locks.checks(row, mark)).collect();
         self.check().map(|()| checks)
     }
 }

@@ -22,18 +22,20 @@ use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::StatementKind;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_request::Body;
-use quorate_proto::{NodeId, Timestamp, TxnId, pb};
-use quorate_services::config::CATALOG_LEASE;
+use quorate_proto::{Epochs, NodeId, Timestamp, TxnId, pb};
+use quorate_services::before_epochs::CATALOG_LEASE;
 use quorate_services::schema::abandoned::Orphans;
-use quorate_services::schema::fencing;
 use quorate_services::schema::pins::Pin;
 use quorate_services::schema::reading::read;
+use quorate_services::schema::{before_epochs, fencing};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::injected_bugs::Bug;
 
 use crate::Gateway;
 use crate::executor::{Executor, Hello, Situation};
+
+mod epochs;
 
 struct NoSql;
 
@@ -86,6 +88,7 @@ fn gateway_of(
         this_node: Some(NodeId(node_id)),
         nodes: nodes.iter().map(|(id, node)| (NodeId(*id), node.clone())).collect(),
         known: Mutex::new(known.iter().map(|id| NodeId(*id)).collect()),
+        epochs: Epochs::new(NodeId(node_id), || Duration::ZERO),
     };
     Gateway::new(Arc::new(book), clock, Bytes::new(), SAFE_POINT_LAG)
 }
@@ -170,12 +173,14 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
                 txn_id: TxnId(77).to_bytes(),
                 anchor: key.clone(),
                 commit_start: start.0,
+                epoch: None,
             }),
             writes: vec![pb::Write { key: key.clone(), read_at: start.0, ..Default::default() }],
             checks: Vec::new(),
             lock_owner: Bytes::new(),
             who: None,
             may_decline: false,
+            admit_until: 0,
         };
         let request = Outgoing { key, body: Body::Commit(commit) };
         let answer = cluster.gateway.kv().sender().settle(request, ATTEMPT_TIMEOUT).await;
@@ -218,8 +223,8 @@ async fn is_asked_after_its_absence() -> bool {
     let cluster = cluster(2, &[1, 2]);
     let away = &cluster.nodes[&2];
     cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
-    let marks = fencing::mark(cluster.gateway.kv(), &[NodeId(2)].into()).await.unwrap();
-    fencing::confirm(cluster.gateway.kv(), &marks).await.unwrap();
+    let marks = before_epochs::mark(cluster.gateway.kv(), &[NodeId(2)].into()).await.unwrap();
+    before_epochs::confirm(cluster.gateway.kv(), &marks).await.unwrap();
     cluster.gateway.schema.change(ddl("create table u (a int)")).await.unwrap();
     assert!(!away.barriers.lock().contains(&2), "nobody waits for it a second time");
     let back = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
@@ -247,7 +252,7 @@ async fn a_gateway_that_has_stopped_commits_nothing_and_is_not_waited_for() {
     let other = gateway_of(2, &cluster.nodes, &[1], kv.clock().clone());
     other.catalog().refresh().await.unwrap();
     let pin = other.catalog().pin();
-    fencing::fence_self(other.catalog()).await.unwrap();
+    before_epochs::fence_self(other.catalog()).await.unwrap();
     other.catalog().refresh().await.unwrap();
     pin.begin_commit().unwrap_err();
     assert!(other.is_standby());
@@ -278,7 +283,7 @@ async fn is_fenced_beside_its_commit() -> bool {
     let commit = cluster.gateway.commit(&txn, &pin, None);
     assert!(runtime::within(Duration::from_millis(200), commit).await.is_none());
     drop(pin);
-    let mut stop = Box::pin(fencing::fence_self(store));
+    let mut stop = Box::pin(before_epochs::fence_self(store));
     let is_early = runtime::within(NOT_YET, &mut stop).await.is_some();
     cluster.nodes[&1].release();
     if !is_early {
@@ -301,12 +306,12 @@ async fn a_gateway_that_stops_is_fenced_off_only_when_its_commits_are_settled() 
 async fn a_fence_does_not_count_for_a_later_mark() {
     let cluster = cluster(2, &[1, 2]);
     let (kv, nodes) = (cluster.gateway.kv(), [NodeId(2)].into());
-    let first = fencing::mark(kv, &nodes).await.unwrap();
+    let first = before_epochs::mark(kv, &nodes).await.unwrap();
     gateway_of(2, &cluster.nodes, &[1], kv.clock().clone()).catalog().refresh().await.unwrap();
-    let second = fencing::mark(kv, &nodes).await.unwrap();
-    fencing::confirm(kv, &first).await.unwrap();
+    let second = before_epochs::mark(kv, &nodes).await.unwrap();
+    before_epochs::confirm(kv, &first).await.unwrap();
     assert!(fencing::fences(kv).await.unwrap().nodes.is_empty());
-    fencing::confirm(kv, &second).await.unwrap();
+    before_epochs::confirm(kv, &second).await.unwrap();
     assert_eq!(fencing::fences(kv).await.unwrap().nodes, nodes);
 }
 

@@ -1,5 +1,5 @@
 # docs/operating/installing.md explains how to build the image and the secret.
-image: quorate:0.16.0
+image: quorate:0.17.0
 imagePullSecrets: []
 
 # Three or more. Decommission the last node before you lower this.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use quorate_proto::{Locality, NEWEST_FORMAT};
 use quorate_txn::clock::PhysicalClock;
 use quorate_txn::config::{
-    ABORT_RETRY_GRACE, ATTEMPT_TIMEOUT, CLOCK_BOUND_INTERVAL, COMMIT_RETRY_DEADLINE,
-    FINISH_DEADLINE, SAFE_POINT_LAG, TXN_FLOOR_LAG,
+    ABORT_RETRY_GRACE, CLOCK_BOUND_INTERVAL, COMMIT_RETRY_DEADLINE, FINISH_DEADLINE,
+    SAFE_POINT_LAG, TXN_FLOOR_LAG,
 };
 
 use super::connector::Fabric;
@@ -71,14 +71,10 @@ pub const DROPS_MAX: usize = 8;
 /// How long a node's report of its running transactions stays valid: a frozen or partitioned node
 /// may come back.
 pub const READERS_REMEMBERED: Duration = Duration::from_secs(60);
-/// Requests are forwarded to a leader that has responded to this node within this time.
-pub const RELAYED_TO: Duration = Duration::from_secs(3);
 /// The most row locks in one response.
 pub const LISTED_LOCKS_MAX: usize = 10_000;
 /// The approximate byte limit of those locks: far below the message limit.
 pub const LISTED_LOCKS_BYTES_MAX: usize = 8 << 20;
-/// How long other nodes may still process calls that a node made before its restart.
-pub const OWN_CALLS_LIVE: Duration = Duration::from_secs(5);
 /// How often a range is swept for what dead coordinators have left.
 pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
 /// Transactions that began to commit this long ago are swept: their coordinators have given up.
@@ -185,10 +181,6 @@ const _: () = assert!(
             + ABORT_RETRY_GRACE.as_millis()
             + FINISH_DEADLINE.as_millis(),
     "what a living coordinator works on is not swept"
-);
-const _: () = assert!(
-    OWN_CALLS_LIVE.as_millis() > ATTEMPT_TIMEOUT.as_millis(),
-    "the calls of an earlier life have ended"
 );
 const _: () = assert!(CLOCK_BOUND_INTERVAL.as_millis() >= 1000, "a bound costs a sync of the log");
 const _: () = assert!(

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, RwLock};
+use quorate_proto::epochs::Silence;
 use quorate_proto::relay::Relayed;
-use quorate_proto::{Connector, NodeId, NodeService, RemoteNode, pb};
+use quorate_proto::{Connector, Epochs, NodeId, NodeService, RemoteNode, pb};
 use quorate_txn::injected_bugs::Bug;
 
 use super::reach::Reach;
@@ -92,13 +93,19 @@ pub struct NodeConnector {
     remotes: Mutex<HashMap<NodeId, (String, Arc<RemoteNode>)>>,
     /// What the pings have shown.
     pub(super) reach: RwLock<Reach>,
+    /// What the rounds have shown, which is sooner.
+    epochs: Arc<Epochs>,
     /// The node's folder has a format that serves.
     are_ranges_open: AtomicBool,
 }
 
 impl NodeConnector {
     /// For this node.
-    pub(super) fn new(own_id: NodeId, local: Option<Arc<dyn Fabric>>) -> Arc<Self> {
+    pub(super) fn new(
+        own_id: NodeId,
+        local: Option<Arc<dyn Fabric>>,
+        epochs: Arc<Epochs>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             own_id,
             this_node: OnceLock::new(),
@@ -107,6 +114,7 @@ impl NodeConnector {
             unsaved: AtomicBool::new(false),
             remotes: Mutex::default(),
             reach: RwLock::default(),
+            epochs,
             are_ranges_open: AtomicBool::new(false),
         })
     }
@@ -189,7 +197,11 @@ impl Connector for NodeConnector {
     }
 
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
-        let relay = self.reach.read().relay_to(node).filter(|_| !Bug::CallsUnrelayed.is_injected());
+        let relay = match self.epochs.silence(node) {
+            Some(Silence::ReachedBy(relay)) => Some(relay),
+            _ => self.reach.read().relay_to(node),
+        };
+        let relay = relay.filter(|_| !Bug::CallsUnrelayed.is_injected());
         match relay.and_then(|relay| self.direct(relay)) {
             Some(via) => Some(Arc::new(Relayed { to: node, via })),
             None => self.direct(node),
@@ -217,10 +229,15 @@ impl Connector for NodeConnector {
     }
 
     fn is_down(&self, node: NodeId) -> bool {
-        self.has_missed_ping(node) && {
-            let nodes = self.nodes();
-            self.reach.read().is_down(node, &nodes)
-        }
+        self.epochs.silence(node) == Some(Silence::Down)
+            || self.has_missed_ping(node) && {
+                let nodes = self.nodes();
+                self.reach.read().is_down(node, &nodes)
+            }
+    }
+
+    fn epochs(&self) -> &Arc<Epochs> {
+        &self.epochs
     }
 
     fn are_ranges_open(&self) -> bool {
@@ -246,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_moved_node_is_reached_at_its_new_address() {
-        let connector = NodeConnector::new(NodeId(1), None);
+        let epochs = Epochs::new(NodeId(1), std::time::Duration::default);
+        let connector = NodeConnector::new(NodeId(1), None, epochs);
         let at = |addr: &str| pb::NodeInfo {
             node_id: 2,
             rpc_addr: addr.to_owned(),

@@ -25,11 +25,15 @@ pub(super) struct Activity {
     applied: u64,
     /// When it was seen.
     at: Timestamp,
+    /// When the oldest activity was seen that the safe point has not passed, or else `at`.
+    unpassed: Timestamp,
+    /// The last round has found new entries.
+    was_written: bool,
 }
 
 impl Node {
-    /// A range is left alone once its floors have passed its last activity and it has no record
-    /// below them, so that idle ranges stay quiet.
+    /// Raising floors takes an entry, which wakes the range. So that is done only if it frees
+    /// records or old versions, or if the range is being written anyway.
     pub(super) async fn raise_floors(&self, activity: &mut HashMap<RangeId, Activity>) {
         let now = self.ranges.clock.now();
         let (windows, oldest_read) = (self.windows(), self.oldest_read());
@@ -39,18 +43,20 @@ impl Node {
         };
         let (mut before, mut due) = (std::mem::take(activity), Vec::new());
         let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE).collect();
-        for (replica, has_records) in self.with_droppable_records(led).await {
+        for (replica, has_records) in self.with_droppable_records(led, txn_floor).await {
             let (applied, floors) =
                 (replica.applied_index(), floors_of(&replica.core.lock().state));
-            let seen = before.remove(&replica.range).filter(|seen| seen.applied == applied);
-            let seen = seen.unwrap_or(Activity { applied, at: now });
+            let last = before.remove(&replica.range);
+            let is_written = last.is_some_and(|last| last.applied != applied);
+            let at = last.filter(|_| !is_written).map_or(now, |last| last.at);
+            let unpassed = last.map(|last| last.unpassed).filter(|at| floors.safe_point < *at);
+            let unpassed = unpassed.unwrap_or(at);
+            let seen = Activity { applied, at, unpassed, was_written: is_written };
             let safe_point = self.given_up(&replica.span(), windows.as_deref(), now, oldest_read);
-            let passes = |floor: Timestamp, old: Timestamp| floor > seen.at && old < seen.at;
             activity.insert(replica.range, seen);
-            if seen.at == now
-                || has_records
-                || passes(txn_floor, floors.txn_floor)
-                || passes(safe_point, floors.safe_point)
+            if has_records
+                || floors.safe_point < unpassed && unpassed < safe_point
+                || is_written && last.is_some_and(|last| last.was_written)
             {
                 due.push((replica, seen, safe_point));
             }
@@ -85,7 +91,7 @@ impl Node {
             // Any other entry since the last look counts as activity in the next round.
             seen.applied += 1;
             let _one_at_a_time = looking.lock().await;
-            let found = self.with_droppable_records(vec![replica.clone()]).await;
+            let found = self.with_droppable_records(vec![replica.clone()], txn_floor).await;
             if !found.iter().any(|(_, has_records)| *has_records) {
                 break;
             }
@@ -133,12 +139,14 @@ impl Node {
         self.given_up(span, self.windows().as_deref(), now, self.oldest_read())
     }
 
-    /// Each replica, and whether it has records below its floor.
+    /// Each replica, and whether it has records below its floor or this one.
     async fn with_droppable_records(
         &self,
         replicas: Vec<Arc<Replica>>,
+        floor: Timestamp,
     ) -> Vec<(Arc<Replica>, bool)> {
-        let judge = |replica: Arc<Replica>| (replica.clone(), replica.has_droppable_records());
+        let judge =
+            move |replica: Arc<Replica>| (replica.clone(), replica.has_droppable_records(floor));
         let look = move || replicas.into_iter().map(judge).collect();
         runtime::blocking(self.config.workers_as_tasks, look).await.unwrap_or_default()
     }

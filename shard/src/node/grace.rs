@@ -1,5 +1,5 @@
 //! Ends a new leader's wait for the holders of advisory locks early, once every gateway has
-//! reported its locks and they are held here (rule W9).
+//! reported its locks and they are held here (rule W9). Only locks from before epochs need that.
 
 use std::time::Duration;
 
@@ -44,8 +44,11 @@ impl Node {
         true
     }
 
-    /// `None` unless every member answers.
+    /// `None` unless every member answers, or none holds a lock that is not stored.
     async fn advisory_locks_of_all(&self) -> Option<Vec<pb::ClaimedLocks>> {
+        if !self.epochs().has_old_holders() {
+            return Some(Vec::new());
+        }
         let list = Ask::Report(Default::default());
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let Ok(Answer::Report(report)) = self.at_meta(list, false, deadline).await else {

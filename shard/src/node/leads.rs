@@ -24,7 +24,7 @@ use super::config::{
     LEAD_SETTLES, LEADS_AT_ONCE, LEADS_SHARE, PAUSE_CHECK_TIMEOUT, RANGES_AT_ONCE, STEP_TIMEOUT,
     USES_CLEAR_PERCENT, USES_MIN,
 };
-use crate::range::Replica;
+use crate::range::{META_RANGE, Replica};
 
 /// Stands for the statements that were sent here because this node leads a shard group's range.
 pub(super) const FORWARDED: NodeId = NodeId(0);
@@ -236,7 +236,13 @@ impl Node {
 
     /// Transfers leadership and returns whether that succeeded.
     pub(super) async fn move_lead(&self, range: RangeId, to: NodeId) -> bool {
-        let moved = tokio::time::timeout(STEP_TIMEOUT, self.raft.transfer(range, to)).await;
+        let transfer = async {
+            if range == META_RANGE {
+                self.outlast_silent_epochs().await;
+            }
+            self.raft.transfer(range, to).await
+        };
+        let moved = tokio::time::timeout(STEP_TIMEOUT, transfer).await;
         match moved {
             Ok(Ok(())) => tracing::info!(%range, %to, "the lead moved"),
             Ok(Err(ref why)) => tracing::debug!(%range, %to, %why, "the lead did not move"),

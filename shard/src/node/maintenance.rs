@@ -4,6 +4,8 @@
 //! * *keeper*: the disk (S5) and the addresses.
 //! * *reporter*: reports the ranges led here to the meta range (`reporter`).
 //! * *pinger*: asks the other nodes for their clocks (`pinger`).
+//! * *holder* and *grantor*: begin and end liveness epochs (`epochs`).
+//! * *inquirer*: frees the row locks of owners that run no more (`inquiries`).
 //! * *compactor*: frees the disk space of dropped tables and old versions (`compactions`).
 //! * *collector*: asks the gateways for their advisory locks after an election (`grace`).
 //! * *watcher*: logs silent nodes and ranges without a majority (`outages`).
@@ -97,8 +99,14 @@ impl Node {
         let collector = self.clone();
         let watcher = self.clone();
         let starter = self.clone();
+        let holder = self.clone();
+        let grantor = self.clone();
         let timekeeper = self.clone();
+        let inquirer = self.clone();
         let mut tasks = vec![
+            runtime::spawn(async move { holder.hold_epochs().await }),
+            runtime::spawn(async move { grantor.watch_epochs().await }),
+            runtime::spawn(async move { inquirer.free_locks_on().await }),
             runtime::spawn(async move { watcher.watch_outages().await }),
             runtime::spawn(async move { starter.get_ready().await }),
             runtime::spawn(async move { collector.end_graces_on().await }),

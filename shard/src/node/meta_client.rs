@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use quorate_proto::epochs::Silence;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::{Connector as _, NEWEST_FORMAT, NodeId, Timestamp, must_rise, pb, trace};
+use quorate_proto::{
+    Connector as _, NEWEST_FORMAT, NodeEpoch, NodeId, Timestamp, TxnId, must_rise, pb, trace,
+};
 use tokio::time::Instant;
 
 use super::config::{META_RETRY, RANGES_AT_ONCE, STEP_TIMEOUT};
@@ -49,6 +52,10 @@ impl Cluster for Node {
 
     async fn ask(&self, node: NodeId, request: pb::RangeRequest) -> errors::Outcome {
         self.ask_leader(node, request).await
+    }
+
+    async fn inquire(&self, epoch: NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
+        self.denied_by(epoch, ids).await.unwrap_or_default()
     }
 
     async fn flush(&self) -> Result<(), pb::RangeError> {
@@ -167,8 +174,17 @@ impl Node {
         deadline: Instant,
     ) -> Result<Answer, pb::RangeError> {
         let left = deadline.saturating_duration_since(Instant::now()).min(FORWARD_TIMEOUT);
-        let reply = self.ask(node, Some(request), left).await?;
-        match reply.node.and_then(|node| node.body) {
+        let reply = self.epochs().while_reached(node, self.ask(node, Some(request), left)).await;
+        let reply = reply.ok_or_else(|| errors::unknown(format!("{node} has turned silent")))??;
+        let answer = reply.node.and_then(|node| node.body);
+        if let Some(
+            Answer::Report(pb::ReportResponse { epochs: states, .. })
+            | Answer::Epoch(pb::EpochResponse { states }),
+        ) = &answer
+        {
+            self.epochs().learn(states);
+        }
+        match answer {
             Some(Answer::Error(error)) => Err(error),
             Some(answer) => Ok(answer),
             None => Err(errors::unavailable(format!("{node} gave no answer"))),
@@ -209,7 +225,7 @@ impl Node {
     }
 
     /// One direct call to another node, which must not forward it.
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         node: NodeId,
         request: Option<Ask>,
@@ -264,7 +280,8 @@ impl Node {
         let lease = self.raft.lease(META_RANGE);
         let by_raft = lease.and_then(|lease| lease.leader_node).filter(|node| *node != self.id());
         let remembered = NodeId(self.meta_leader.load(Ordering::Relaxed));
-        by_raft.or(Some(remembered)).filter(|node| node.0 != 0)
+        let may_answer = |node: &NodeId| self.epochs().silence(*node) != Some(Silence::Down);
+        by_raft.into_iter().chain([remembered]).find(may_answer).filter(|node| node.0 != 0)
     }
 
     pub(super) fn meta_leader_here(&self) -> Option<Arc<Replica>> {
@@ -315,6 +332,7 @@ impl Node {
             Ask::Standing(request) => self.change_standing(replica, &request).await,
             Ask::Moves(request) => self.list_moves(replica, &request).await,
             Ask::Locate(request) => self.locate_exactly(replica, &request).map(Answer::Locate),
+            Ask::Epoch(request) => self.step_epoch(replica, request, deadline).await,
             Ask::Status(_)
             | Ask::Barrier(_)
             | Ask::Ping(_)
@@ -328,6 +346,8 @@ impl Node {
             | Ask::Recovery(_)
             | Ask::Init(_)
             | Ask::Relay(_)
+            | Ask::Inquire(_)
+            | Ask::Fence(_)
             | Ask::ListLocks(_)
             | Ask::AdvisoryLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
@@ -433,8 +453,10 @@ impl Node {
         let term = replica.lead()?;
         let nodes = self.stored_nodes()?;
         let loads = self.node_loads()?;
-        replica.still_leads(term)?;
+        // In this order, a report with the format of epochs has the rows of its rise.
         let state = replica.state();
+        let (_, epochs) = self.load_epochs(replica)?;
+        replica.still_leads(term)?;
         let replication_factor = self.config.replication_factor as u64;
         let led_digest = self.moves.lock().led_digest(reporter);
         Ok(Answer::Report(pb::ReportResponse {
@@ -444,6 +466,7 @@ impl Node {
             origin_format: state.origin_format,
             replication_factor,
             led_digest,
+            epochs,
         }))
     }
 }

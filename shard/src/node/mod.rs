@@ -29,10 +29,12 @@ pub mod connector;
 mod data_dir;
 mod disks;
 mod doubles;
+mod epochs;
 mod floors;
 mod formats;
 mod grace;
 pub mod identity;
+mod inquiries;
 mod leads;
 mod lock_list;
 mod maintenance;
@@ -165,6 +167,9 @@ pub trait GatewayHook: Send + Sync {
     fn awaits_earlier_commits(&self) -> bool {
         true
     }
+
+    /// Returns when this node's sessions hold no advisory lock from before epochs any more.
+    async fn switch_to_epochs(&self) {}
 
     /// The oldest read timestamp of the running transactions of this node's gateway.
     fn oldest_read(&self) -> Option<Timestamp> {
@@ -374,7 +379,9 @@ impl Node {
         // Calls are accepted until other nodes lead, so that a refused caller has a leader to go
         // to.
         let ends = tokio::time::Instant::now() + config::DRAIN_TIMEOUT;
-        self.hand_leads_on(ends).await;
+        // A gateway that has settled its commits has said so by now.
+        self.epochs().retire(self.gateway.get().is_none());
+        futures::join!(self.end_epoch(), self.hand_leads_on(ends));
         self.stopping.store(true, Ordering::SeqCst);
         self.drain(ends).await;
         self.leave();

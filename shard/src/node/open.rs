@@ -188,8 +188,6 @@ impl Node {
             Network::Tcp => None,
             Network::InProcess(local) => Some(local.clone()),
         };
-        let connector = NodeConnector::new(identity.node_id, local);
-        connector.adopt(&identity::load_addresses(&*opened.log));
         let events = Arc::new(Events { routes: Notify::new(), failed: watch::channel(None).0 });
         let ranges = Ranges::new(
             identity.node_id,
@@ -199,6 +197,12 @@ impl Node {
             opened.disk.clone(),
             events.clone(),
         );
+        if quorate_proto::Feature::Epochs.is_in(identity.format) {
+            // An earlier incarnation may have had an epoch, and then nobody waits for old leases.
+            ranges.epochs.lapse();
+        }
+        let connector = NodeConnector::new(identity.node_id, local, ranges.epochs.clone());
+        connector.adopt(&identity::load_addresses(&*opened.log));
         ranges.set_clock_bound(bound);
         let running =
             start_driver(&config, &opened, &identity, &ranges, &connector, &incarnations)?;

@@ -18,14 +18,15 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as RangeAnswer;
 use quorate_proto::trace::Instrument as _;
 use quorate_proto::{
-    CallError, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp, TxnId, child_span,
-    pb,
+    CallError, Connector as _, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp,
+    TxnId, child_span, pb,
 };
+use quorate_txn::before_epochs::OLD_CALLS_LIVE;
 use quorate_txn::clock::NodeClock;
 use tokio::time::Instant;
 
 use super::config::FEW_RANGES;
-use super::config::{OWN_CALLS_LIVE, RELAYED_TO, Storage};
+use super::config::Storage;
 use super::{Node, runtime};
 use crate::disk::{FolderSpace, FreeSpace as _};
 use crate::range::config::{CALL_TIMEOUT_DEFAULT, CALL_TIMEOUT_MAX};
@@ -99,7 +100,7 @@ fn refuse_large_changes(response: &mut pb::RangeResponse) {
 }
 
 /// The time at which the caller stops waiting. For a write it counts from the sending, so that none
-/// is admitted later than [`OWN_CALLS_LIVE`] after that (rule W6).
+/// is admitted later than [`OLD_CALLS_LIVE`] after that (rule W6).
 fn deadline_of(call: &pb::Call, clock: &NodeClock) -> Instant {
     use pb::range_request::Body::{Commit, Prepare};
     let timeout = match call.timeout_ms {
@@ -241,11 +242,14 @@ impl Node {
             _ => return response,
         };
         // A leader that is silent towards this node too has most likely lost leadership.
-        if leader.0 == 0 || leader == self.id() || self.silent_for(leader) > RELAYED_TO {
+        let is_silent = self.epochs().is_silent(leader) || self.connector.has_missed_ping(leader);
+        if leader.0 == 0 || leader == self.id() || is_silent {
             return response;
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        match self.ask_range(leader, request, left).await {
+        let asked =
+            self.epochs().while_reached(leader, self.ask_range(leader, request, left)).await;
+        match asked.unwrap_or_else(|| Err(errors::unknown(format!("{leader} has turned silent")))) {
             Ok(answer) => pb::RangeResponse { body: Some(answer) },
             Err(error) if matches!(error.kind, Some(Kind::Unavailable(_))) => response,
             Err(error) => pb::RangeResponse { body: Some(RangeAnswer::Error(error)) },
@@ -297,7 +301,7 @@ impl Node {
             Some(Ask::Report(request)) => {
                 self.at_meta(Ask::Report(request), direct, deadline).await
             }
-            Some(request @ (Ask::Standing(_) | Ask::Moves(_))) => {
+            Some(request @ (Ask::Standing(_) | Ask::Moves(_) | Ask::Epoch(_))) => {
                 self.at_meta(request, direct, deadline).await
             }
             Some(Ask::Status(request)) => Ok(Answer::Status(self.status(request.ranges).await)),
@@ -345,33 +349,41 @@ impl Node {
                 let to = self.connector.direct(NodeId(request.to_node));
                 Ok(Answer::Relay(quorate_proto::relay::pass_on(request, to).await))
             }
+            Some(Ask::Inquire(request)) => Ok(Answer::Inquire(self.epochs().answer(&request))),
             Some(Ask::Init(_)) => Err(errors::unavailable("the node has a cluster already")),
+            Some(Ask::Fence(request)) => {
+                let spans = Box::pin(self.ranges.fence(Timestamp(request.after))).await;
+                Ok(Answer::Fence(pb::FenceResponse { spans }))
+            }
             None => Err(errors::invalid("a request this release does not know")),
         };
         pb::NodeResponse { body: Some(outcome.unwrap_or_else(Answer::Error)) }
     }
 
     /// How much longer other nodes may admit the writes of this node's previous incarnation.
+    /// Once the node has an epoch, a fence covers them instead.
     pub fn earlier_calls_live_for(&self) -> Duration {
         let alive = self.ranges.clock.monotonic().saturating_sub(self.started);
         let is_settled = self.gateway.get().is_some_and(|hook| !hook.awaits_earlier_commits());
-        if self.restarted && !is_settled {
-            OWN_CALLS_LIVE.saturating_sub(alive)
+        if self.restarted && !is_settled && self.epochs().newest().is_none() {
+            OLD_CALLS_LIVE.saturating_sub(alive)
         } else {
             Duration::ZERO
         }
     }
 
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> Answer {
+        let epoch = self.epochs().newest().number;
         if let Some(gateway) = self.gateway.get() {
             request.delta.iter().for_each(|delta| gateway.adopt_delta(delta));
-            return Answer::TableLocks(gateway.lock_tables(request).await);
+            let response = gateway.lock_tables(request).await;
+            return Answer::TableLocks(pb::TableLocksResponse { epoch, ..response });
         }
         // A gateway asks the owners for their locks when it starts (rule W6).
         let wait = self.earlier_calls_live_for();
         let busy = request.wanted.first().map(|lock| lock.tag).filter(|_| !wait.is_zero());
         tokio::time::sleep(wait.min(Duration::from_millis(request.wait_ms.into()))).await;
-        Answer::TableLocks(pb::TableLocksResponse { busy, ..Default::default() })
+        Answer::TableLocks(pb::TableLocksResponse { busy, epoch, ..Default::default() })
     }
 
     async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
@@ -423,6 +435,7 @@ impl Node {
     /// neither of its gateway, nor of an earlier incarnation whose calls may still be processed
     /// elsewhere.
     async fn barrier(&self, request: &pb::BarrierRequest) -> pb::BarrierResponse {
+        let epoch = self.epochs().newest().number;
         let wait = self.earlier_calls_live_for();
         if request.catalog_version != 0 && !wait.is_zero() {
             tokio::time::sleep(wait).await;
@@ -430,7 +443,7 @@ impl Node {
         let Some(gateway) = self.gateway.get() else {
             // No session yet: the first one begins with a catalog that is newer.
             let catalog_version = request.catalog_version;
-            return pb::BarrierResponse { catalog_version, building_tables: Vec::new() };
+            return pb::BarrierResponse { catalog_version, building_tables: Vec::new(), epoch };
         };
         request.delta.iter().for_each(|delta| gateway.adopt_delta(delta));
         gateway.forget_sequences(&request.forgotten_sequences);
@@ -441,7 +454,7 @@ impl Node {
             gateway.poll_notifications().await;
         }
         let catalog_version = gateway.barrier(request.catalog_version).await;
-        pb::BarrierResponse { catalog_version, building_tables: gateway.building_tables() }
+        pb::BarrierResponse { catalog_version, building_tables: gateway.building_tables(), epoch }
     }
 
     /// Locates from the local meta replica, corrected by what this node knows better; else asks

@@ -23,6 +23,7 @@ mod catalog_changes;
 mod clocks;
 mod disks;
 mod draining;
+mod epochs;
 mod floors;
 mod followers;
 mod formats;
@@ -221,6 +222,7 @@ impl Cluster {
             txn_id: TxnId(u128::from(id)).to_bytes(),
             anchor: Bytes::copy_from_slice(anchor),
             commit_start: self.any().clock().now().0,
+            epoch: None,
         }
     }
 
@@ -232,6 +234,7 @@ impl Cluster {
             lock_owner: Bytes::new(),
             who: None,
             may_decline: false,
+            admit_until: 0,
         };
         match self.send(key, Ask::Commit(request)).await? {
             Answer::Commit(answer) => {
@@ -356,6 +359,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
         lock_owner: Bytes::new(),
         who: None,
         may_decline: false,
+        admit_until: 0,
     };
     let first = cluster.send(&a, Ask::Commit(request.clone())).await.expect("committed");
     assert_eq!(cluster.send(&a, Ask::Commit(request)).await, Ok(first), "P7");
@@ -545,6 +549,7 @@ async fn write_without_a_majority_is_unknown() {
         lock_owner: Bytes::new(),
         who: None,
         may_decline: false,
+        admit_until: 0,
     };
     for other in cluster.live().filter(|node| node.id() != leader.id()) {
         network.router.cut(leader.id(), other.id());

@@ -129,6 +129,7 @@ impl Node {
 
     fn follow_disk(&self, change: Change) {
         self.disk_hangs.store(change != Change::Answers, Ordering::Relaxed);
+        self.raft.set_disk_hangs(change != Change::Answers);
         let node = self.id();
         match (change, &self.config.on_lost_disk) {
             (Change::Hangs(part), _) => tracing::error!(

@@ -5,12 +5,12 @@ use std::time::Duration;
 use quorate_proto::client::MESSAGE_BYTES_MAX;
 /// How long a lease runs from the sending of the round that a majority answered (rule L1).
 pub use quorate_txn::config::LEASE;
-/// A new leader waits that long after winning (rule L2).
+/// How long a promise is kept. Before epochs, a new leader waits that long instead (rule L2).
 pub use quorate_txn::config::LEASE_WAIT as LEADER_WAIT;
 /// A follower refuses to vote for this many ticks after a message from its leader.
 pub use quorate_txn::config::RAFT_ELECTION_TICKS as ELECTION_TICKS;
-/// A leader sends heartbeats at this interval, in ticks; so do pairs of nodes for their quiet
-/// groups.
+/// A follower that lacks something gets a heartbeat after so many ticks. Before epochs, all
+/// followers do, and so do pairs of nodes for their quiet groups.
 pub use quorate_txn::config::RAFT_HEARTBEAT_TICKS as HEARTBEAT_TICKS;
 /// One step of Raft's logical clock. A worker never makes two steps less than this apart, however
 /// late it is: steps that were missed are skipped (a follower must not count faster than time).
@@ -51,10 +51,10 @@ pub fn time_for(bytes: u64) -> Duration {
 
 /// A group without traffic for this many ticks goes quiet (rule L6).
 pub const QUIET_AFTER_TICKS: u32 = 15;
-/// A pair of nodes wakes its groups when no heartbeat or reply has arrived for this long.
-pub const PAIR_SILENCE: Duration = Duration::from_millis(700);
 /// The quiet groups of a silent leader that a worker wakes in one tick without a request.
 pub const ORPHANS_PER_TICK: usize = 25;
+/// The idle followers that ask their leaders whether they still lead, in each [`COMPACT_EVERY`].
+pub const QUESTIONS_PER_LOOK: usize = 8;
 /// The followers of a silent leader campaign so many ticks after each other.
 pub const SUCCESSOR_TICKS: u32 = 2;
 /// A group may go quiet without a member whose node has sent nothing for this long.

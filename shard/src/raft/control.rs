@@ -60,7 +60,7 @@ impl Group {
         if self.change.is_some() || self.raw.raft.has_pending_conf() {
             return not_now("a membership change is under way");
         }
-        let answered = self.rounds.answered_at(target.peer_id);
+        let answered = self.answered_at(target.peer_id);
         if answered.is_none_or(|at| at + LEASE <= now || Some(at) <= lost_at) {
             return not_now("the other replica has not answered lately");
         }
@@ -212,6 +212,7 @@ impl Worker {
             && group.shared.takes_part()
             && group.raw.raft.promotable()
             && group.raw.raft.leader_id == 0
+            && !group.may_have_promised(&self.node, self.node.deps.clock.monotonic())
         {
             group.campaign(&self.node, &mut self.rng);
         }

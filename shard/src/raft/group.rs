@@ -10,13 +10,14 @@ use prost::Message as _;
 use protobuf::Message as _;
 use quorate_proto::{NodeId, PeerId, RangeId, Timestamp, pb};
 use quorate_txn::injected_bugs::Bug;
-use raft::eraftpb::{ConfState, Entry, MessageType};
+use raft::eraftpb::{ConfState, Entry};
 use raft::{Config, RawNode, StateRole};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use tokio::sync::oneshot;
 
 use super::appends::LargeAppends;
+use super::bindings::Loyalty;
 use super::config::*;
 use super::deferred::Deferred;
 use super::handle::{Answer, NodeShared};
@@ -25,6 +26,7 @@ use super::machine::{Handover, LeaseState, RangeMachine, ReplicaChange, RoleEven
 use super::quiet::CohortKey;
 use super::shared::{GroupShared, RaftMetrics};
 use super::storage::GroupLog;
+use super::supporters::Followers;
 use crate::transport::SnapshotFile;
 
 /// Raft must never start an election by itself: its own timeout comes from a generator that no
@@ -36,6 +38,9 @@ pub(crate) struct Lead {
     pub term: u64,
     /// Read after the election was noticed: never before it was won.
     pub won_at: Duration,
+    /// The range had epochs then, so no earlier lease has outlasted the election (rule E6).
+    pub won_with_epochs: bool,
+    pub followers: Followers,
     pub caught_up: bool,
     pub serving: bool,
     pub surrendered: bool,
@@ -52,7 +57,8 @@ pub(crate) struct Transfer {
     pub answer: Option<Answer<()>>,
 }
 
-/// A quiet group's entry in the sets of its pairs.
+/// A quiet group. Before epochs, this is its entry in the sets of its pairs.
+#[derive(Default)]
 pub(crate) struct Quiet {
     /// When the group went quiet, or as a follower last answered its leader's own heartbeat.
     pub since: Duration,
@@ -75,6 +81,7 @@ pub(crate) struct Arrived {
 /// # Invariants
 /// * `lead` is set exactly while Raft's role is leader, after `notice_role`.
 /// * A replica with a known leader campaigns only `ELECTION_TICKS` after the leader's last message.
+/// * A bound replica neither campaigns nor votes.
 /// * Without a machine the replica has no state: it is not a voter of anything it knows of.
 pub(crate) struct Group {
     pub range: RangeId,
@@ -85,6 +92,9 @@ pub(crate) struct Group {
     pub shared: Arc<GroupShared>,
     pub lead: Option<Lead>,
     pub rounds: LeaseRounds,
+    pub loyalty: Loyalty,
+    /// Releases and questions, which leave in the next round of the worker.
+    pub notices: Vec<(NodeId, pb::RaftMessage)>,
     pub handover: Option<(u64, Handover)>,
     pub change: Option<(u64, Answer<pb::RangeDescriptor>)>,
     pub quiet: Option<Quiet>,
@@ -110,7 +120,7 @@ pub(crate) struct Group {
     pub next_empty_snapshot: Duration,
     pub destroy: bool,
     learned: HashMap<u64, NodeId>,
-    election_ticks: u32,
+    pub election_ticks: u32,
     term_seen: (u64, u64),
     committed_at_start: u64,
 }
@@ -209,6 +219,8 @@ impl Group {
             shared,
             lead: None,
             rounds: LeaseRounds::default(),
+            loyalty: Loyalty::default(),
+            notices: Vec::new(),
             handover: None,
             change: None,
             quiet: None,
@@ -351,7 +363,13 @@ impl Group {
     }
 
     /// When the lease ends by what was answered, whether or not it is served under.
-    fn lease_end(&self, now: Duration) -> Duration {
+    pub fn lease_end(&self, now: Duration) -> Duration {
+        let by_bindings = self.lead.as_ref().map(|lead| lead.followers.lease_end());
+        self.lease_end_by_heartbeats(now).max(by_bindings.unwrap_or_default())
+    }
+
+    /// Only followers whose ranges have no epochs yet answer the rounds of heartbeats.
+    fn lease_end_by_heartbeats(&self, now: Duration) -> Duration {
         let [incoming, outgoing] = self.voters();
         self.rounds.end(self.peer.0, [&incoming, &outgoing], now).unwrap_or_default()
     }
@@ -372,11 +390,14 @@ impl Group {
             term,
             leader: leads,
             serving,
-            lease_end: if serving { self.lease_end(now) } else { Duration::ZERO },
+            lease_end: if serving { self.lease_end_by_heartbeats(now) } else { Duration::ZERO },
             propose_after,
             leader_node,
             leader_peer: Some(PeerId(self.raw.raft.leader_id)).filter(|peer| peer.0 != 0),
         });
+        if leads {
+            self.publish_supporters();
+        }
     }
 
     fn own_node(&self) -> Option<NodeId> {
@@ -401,6 +422,8 @@ impl Group {
             self.lead = Some(Lead {
                 term,
                 won_at: now,
+                won_with_epochs: self.has_epochs(),
+                followers: Followers::default(),
                 caught_up: false,
                 serving: false,
                 surrendered: false,
@@ -425,6 +448,7 @@ impl Group {
         RaftMetrics::inc(&node.metrics.terms_lost);
         self.rounds.new_term();
         self.publish(now);
+        self.release_followers(lead.term);
         if let Some(Transfer { answer: Some(answer), .. }) = lead.transfer {
             RaftMetrics::inc(&node.metrics.transfers);
             // The caller may have stopped waiting.
@@ -444,8 +468,8 @@ impl Group {
         }
     }
 
-    /// Rules L2 and L3: begins to serve once the first entry of the term is applied, the wait is
-    /// over or was spared by a hand-over, and a majority has answered a round of this term.
+    /// Rules L2 and L3: begins to serve once the first entry of the term is applied, no earlier
+    /// lease can hold, and a majority has answered in this term.
     pub fn serve_if_due(&mut self, node: &NodeShared, now: Duration) {
         if self.lead.as_ref().is_none_or(|lead| lead.caught_up && lead.serving) {
             return;
@@ -469,9 +493,15 @@ impl Group {
             .filter(|(of_term, _)| *of_term + 1 == term)
             .map(|(_, handover)| handover)
             .filter(|handover| clock.observe(handover.clock).is_ok());
+        let has_waited = lead.won_with_epochs
+            || now >= lead.won_at + LEADER_WAIT
+            || Bug::LeaderWithoutWait.is_injected();
         let (max_read_ts, propose_after) = match spared {
             Some(handover) => (handover.max_read_ts, Timestamp::ZERO),
-            None if now >= lead.won_at + LEADER_WAIT || Bug::LeaderWithoutWait.is_injected() => {
+            None if has_waited && Bug::OffsetUnawaited.is_injected() => {
+                (clock.physical(), Timestamp::ZERO)
+            }
+            None if has_waited => {
                 let floor = clock.physical().bound_after(clock.max_offset());
                 (floor, floor)
             }
@@ -489,16 +519,39 @@ impl Group {
         self.publish(now);
     }
 
-    /// One tick of an awake group. Returns whether it went to campaign.
+    /// One tick of an awake group.
     pub fn tick(&mut self, node: &NodeShared, busy: &[NodeId], now: Duration, rng: &mut StdRng) {
         self.idle_ticks = self.idle_ticks.saturating_add(1);
         if self.leading() {
-            self.count_as_active(busy);
-            self.raw.tick();
+            if self.has_epochs() {
+                self.tick_followers(node, now);
+            } else {
+                self.count_as_active(busy);
+                self.raw.tick();
+            }
             self.tick_lead(node, now);
-            return;
+        } else if self.is_bound() {
+            // A late message may have bound it after the rounds had changed.
+            if self.is_deserted(node) && self.unbind(node) {
+                self.campaign_if_due(node, busy, now, rng);
+            } else if self.misses_leader() {
+                self.ask_leader(now);
+            }
+        } else if now < self.loyalty.unbound_until || !self.may_have_promised(node, now) {
+            // The timers of a node that starts stand still, or all would be due at the same time.
+            self.raw.tick();
+            self.campaign_if_due(node, busy, now, rng);
         }
-        self.raw.tick();
+    }
+
+    /// Campaigns if the replica is free, and its election timer has run out.
+    pub fn campaign_if_due(
+        &mut self,
+        node: &NodeShared,
+        busy: &[NodeId],
+        now: Duration,
+        rng: &mut StdRng,
+    ) {
         let raft = &self.raw.raft;
         let known_leader = raft.leader_id != 0;
         let due = match known_leader {
@@ -511,19 +564,12 @@ impl Group {
         if raft.promotable()
             && self.held.is_empty()
             && raft.election_elapsed >= due as usize
+            && !self.leading()
+            && !self.is_bound()
+            && !self.may_have_promised(node, now)
             && node.may_lead.load(std::sync::atomic::Ordering::SeqCst)
         {
             self.campaign(node, rng);
-        }
-    }
-
-    /// Keeps the leader from stepping down for the silence of busy nodes. That renews no lease.
-    fn count_as_active(&mut self, busy: &[NodeId]) {
-        let replicas = self.state.descriptor.iter().flat_map(|range| &range.replicas);
-        for replica in replicas.filter(|replica| busy.contains(&NodeId(replica.node_id))) {
-            if let Some(progress) = self.raw.raft.mut_prs().get_mut(replica.peer_id) {
-                progress.recent_active = true;
-            }
         }
     }
 
@@ -548,6 +594,7 @@ impl Group {
             raft.leader_id == 0 || raft.election_elapsed >= ELECTION_TICKS as usize,
             "a replica with a known leader campaigns only ELECTION_TICKS after it last heard of it"
         );
+        assert!(!self.is_bound(), "a bound replica neither campaigns nor votes");
         RaftMetrics::inc(&node.metrics.campaigns);
         self.raw.raft.election_elapsed = 0;
         self.election_ticks = draw_election_ticks(rng);
@@ -586,30 +633,6 @@ impl Group {
         }
     }
 
-    /// Whether the leader may announce to its members that the group is quiet (rule L6): all hold
-    /// and committed the last entry, nothing is under way, nothing happened lately. A minority on
-    /// absent nodes is not waited for.
-    pub fn may_quiet(&self, is_absent: impl Fn(NodeId) -> bool, now: Duration) -> bool {
-        let raft = &self.raw.raft;
-        let last = self.last_index();
-        let Some(lead) = &self.lead else { return false };
-        lead.serving
-            && lead.transfer.is_none()
-            && self.change.is_none()
-            && self.quiet.is_none()
-            && self.idle_ticks >= QUIET_AFTER_TICKS
-            && self.settled()
-            && !raft.has_pending_conf()
-            && raft.lead_transferee.is_none()
-            && self.voters()[1].is_empty()
-            && self.lease_end(now) > now
-            && raft.prs().iter().all(|(peer, progress)| {
-                *peer == self.peer.0
-                    || (progress.matched == last && progress.committed_index == last)
-                    || self.node_of(*peer).is_some_and(&is_absent)
-            })
-    }
-
     /// Everything in the log is committed and applied here.
     pub fn settled(&self) -> bool {
         let log = &self.raw.raft.raft_log;
@@ -620,22 +643,6 @@ impl Group {
     /// Something happened: the group has traffic.
     pub fn touch(&mut self) {
         self.idle_ticks = 0;
-    }
-
-    /// Whether this message leaves a quiet group quiet.
-    pub fn leaves_quiet(&self, message: &raft::eraftpb::Message) -> bool {
-        let Some(quiet) = &self.quiet else { return false };
-        let quiet_heartbeat = || {
-            HeartbeatNote::decode(&message.context).and_then(|note| note.quiet_at)
-                == Some(quiet.last_index)
-        };
-        message.term == quiet.term
-            && match message.get_msg_type() {
-                MessageType::MsgHeartbeatResponse => quiet.led,
-                MessageType::MsgAppendResponse => quiet.led && !message.reject,
-                MessageType::MsgHeartbeat => !quiet.led && quiet_heartbeat(),
-                _ => false,
-            }
     }
 
     /// The envelope for a message to another replica.
@@ -658,6 +665,9 @@ impl Group {
             message: message.into(),
             tombstone: false,
             entry_data: Vec::new(),
+            support: 0,
+            released_term: 0,
+            asks_release: false,
         };
         Some((node, envelope))
     }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorate_proto::{NodeId, PeerId, RangeId, pb};
 use quorate_txn::clock::NodeClock;
+use quorate_txn::liveness::Rounds;
 use tokio::sync::{mpsc, oneshot};
 
 use super::bounds::Bounds;
@@ -19,7 +20,9 @@ use super::machine::{
     ChangeError, GroupStatus, Handover, LeaseState, MachineFactory, ProposeError, ReplicaChange,
 };
 use super::quiet::bucket_of;
+use super::rounds::Liveness;
 use super::shared::{GroupShared, RaftMetrics};
+use super::supporters::Promises;
 use crate::disk::{DiskGuard, DiskState, DiskView, RESUME_PERCENT, floor_of};
 use crate::engine::Engine;
 use crate::incarnations::Incarnations;
@@ -168,7 +171,7 @@ pub(crate) struct NodeShared {
     pub bounds: Mutex<Bounds>,
     pub may_lead: AtomicBool,
     /// The format of the node's folder, which decides the releases that are accepted (rule N6).
-    folder_format: AtomicU32,
+    pub folder_format: AtomicU32,
     /// Replicas that start now wait until they are admitted (rule N1).
     pub outside: AtomicBool,
     pub snapshots_sending: Mutex<usize>,
@@ -186,6 +189,11 @@ pub(crate) struct NodeShared {
     /// For each worker, the groups that are awake or were not long ago.
     pub active: Vec<Mutex<Vec<RangeId>>>,
     pub busy: Busy,
+    /// The short promises. Nothing is sent while this is locked.
+    pub rounds: Mutex<Rounds>,
+    /// Locked before `rounds`.
+    pub promises: Promises,
+    pub liveness: Liveness,
     inboxes: Vec<mpsc::UnboundedSender<Input>>,
 }
 
@@ -197,6 +205,9 @@ impl NodeShared {
         let workers = config.workers.max(1);
         let (inboxes, receivers) = (0..workers).map(|_| mpsc::unbounded_channel()).unzip();
         let outside = AtomicBool::new(deps.incarnations.is_some());
+        let life = deps.incarnations.as_ref().map(|incarnations| incarnations.current().nonce);
+        let life = life.unwrap_or_else(|| deps.clock.now().0);
+        let rounds = Mutex::new(Rounds::new(config.node, life, deps.clock.monotonic()));
         let shared = Self {
             config,
             deps,
@@ -216,6 +227,9 @@ impl NodeShared {
             held: (0..workers).map(|_| Mutex::default()).collect(),
             active: (0..workers).map(|_| Mutex::default()).collect(),
             busy: Busy::new(workers),
+            rounds,
+            promises: Promises::default(),
+            liveness: Liveness::default(),
             inboxes,
         };
         (Arc::new(shared), receivers)
@@ -514,6 +528,11 @@ impl RaftHandle {
         if let Err(error) = shared.deps.clock.observe(quorate_proto::Timestamp(frame.clock)) {
             // Frames are many, so this is only counted; the pinger logs it once.
             tracing::debug!(%from, %error, "a Raft frame was refused");
+            return;
+        }
+        shared.rounds.lock().add_peer(from);
+        if let Some(message) = frame.liveness {
+            shared.receive_liveness(from, message);
             return;
         }
         if frame.is_busy {

@@ -41,6 +41,7 @@ impl Worker {
             group.pinned &= behind > 0;
         }
         self.look_after_followers(now);
+        self.question_leaders(now);
         let due = now >= *self.node.last_flush.lock() + FLUSH_EVERY;
         if urgent || (unflushed && due) {
             flush_beside(&self.node, now);

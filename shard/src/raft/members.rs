@@ -107,7 +107,7 @@ impl Group {
                     **old != self.peer && self.member(**old).is_ok_and(|old| old.votes())
                 };
                 let leaving = leaving.iter().filter(may_leave);
-                let Some(old) = leaving.min_by_key(|old| self.rounds.answered_at(old.0)) else {
+                let Some(old) = leaving.min_by_key(|old| self.answered_at(old.0)) else {
                     return Err(ChangeError::NotNow(String::from("the voters have changed")));
                 };
                 let promotion = step(ConfChangeType::AddNode, peer.0);

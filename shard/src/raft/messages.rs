@@ -57,6 +57,15 @@ impl Worker {
             self.on_tombstone(&envelope, to.peer_id, now);
             return Ok(());
         }
+        if envelope.asks_release {
+            self.answer_stranger(&envelope);
+            self.on_question(&envelope, now);
+            return Ok(());
+        }
+        if envelope.released_term != 0 {
+            self.on_release(&envelope, now);
+            return Ok(());
+        }
         let Some(message) = parse(&envelope) else { return Err(files) };
         if message.to != to.peer_id || message.from != from.peer_id {
             return Err(files);
@@ -94,7 +103,7 @@ impl Worker {
                 return true;
             }
             if peer < group.peer.0 {
-                self.answer_stranger(incoming);
+                self.answer_stranger(&incoming.envelope);
                 return false;
             }
             if group.initialised() && epoch_conf <= group.epoch_conf() {
@@ -195,7 +204,7 @@ impl Worker {
         let epoch_conf = incoming.envelope.epoch.map_or(0, |epoch| epoch.conf);
         let stranger = group.initialised() && !group.is_member(incoming.from.peer_id);
         if stranger && epoch_conf < group.epoch_conf() {
-            self.answer_stranger(&incoming);
+            self.answer_stranger(&incoming.envelope);
             return Err(files);
         }
         group.learn(&incoming.from);
@@ -210,8 +219,14 @@ impl Worker {
             return self.step_snapshot(incoming.message, files);
         }
         let mut message = incoming.message;
-        let mut quiet_at = None;
-        match message.get_msg_type() {
+        if !group.admits(&message, &self.node, now, &mut self.rng) {
+            return Err(None);
+        }
+        let (kind, mut quiet_at) = (message.get_msg_type(), None);
+        if matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse) {
+            group.note_answer(&message, incoming.envelope.support, &self.node, now);
+        }
+        match kind {
             MessageType::MsgHeartbeatResponse => {
                 // Only an answer in the current term renews the lease (rule L1).
                 if let Some(note) = HeartbeatNote::decode(&message.context)
@@ -237,6 +252,15 @@ impl Worker {
         let (from, term) = (message.from, message.term);
         if let Err(error) = group.raw.step(message) {
             tracing::debug!(%range, %error, "a message did nothing");
+        }
+        match kind {
+            MessageType::MsgAppend | MessageType::MsgHeartbeat => {
+                group.follow(&incoming.from, term, &self.node, now);
+            }
+            MessageType::MsgRequestPreVote if group.election_ticks == 0 => {
+                group.campaign_if_due(&self.node, &[], now, &mut self.rng);
+            }
+            _ => {}
         }
         if let Some(index) = quiet_at {
             self.become_quiet_follower(range, from, term, index, now);
@@ -287,22 +311,23 @@ impl Worker {
 
     /// Notifies a sender that it was removed. Only a member can know that: the tombstone of a
     /// removed replica proves nothing about the sender, which may just not know of the removal yet.
-    fn answer_stranger(&mut self, incoming: &Incoming) {
-        let group = self.groups.get(&RangeId(incoming.envelope.range_id));
-        let member = |group: &&Group| group.is_member(incoming.from.peer_id);
+    fn answer_stranger(&mut self, envelope: &pb::RaftMessage) {
+        let from = envelope.from.unwrap_or_default();
+        let group = self.groups.get(&RangeId(envelope.range_id));
+        let member = |group: &&Group| group.is_member(from.peer_id);
         let Some(group) = group.filter(|group| group.initialised() && !member(group)) else {
             return;
         };
         let epoch = group.state.descriptor.as_ref().and_then(|descriptor| descriptor.epoch);
         let reply = pb::RaftMessage {
-            range_id: incoming.envelope.range_id,
+            range_id: envelope.range_id,
             epoch,
-            to: Some(incoming.from),
-            from: Some(incoming.to),
+            to: envelope.from,
+            from: envelope.to,
             tombstone: true,
             ..pb::RaftMessage::default()
         };
-        self.outbox.push(NodeId(incoming.from.node_id), reply);
+        self.outbox.push(NodeId(from.node_id), reply);
     }
 
     /// The sender knows a newer configuration without this replica.

@@ -11,11 +11,14 @@
 //!    batch, together with the applied index, and written.
 //! 5. [`RangeMachine::committed_visible`] answers the waiting requests.
 //!
-//! Leases are ours ([`lease`]): Raft's own read paths are not used. Idle groups are kept by one
-//! heartbeat per pair of nodes ([`quiet`]). [`config`] holds the tunables.
+//! Leases are ours: Raft's own read paths are not used. They rest on the rounds between nodes
+//! (`bindings`, `supporters`), so no group sends periodic heartbeats. Ranges of older formats do
+//! ([`lease`], [`quiet`]). [`config`] holds the tunables.
 
 mod appends;
 mod apply;
+mod before_epochs;
+mod bindings;
 mod bounds;
 mod busy;
 pub mod config;
@@ -36,12 +39,14 @@ mod messages;
 mod outbox;
 pub mod quiet;
 mod resting;
+mod rounds;
 pub mod runtime;
 pub mod shared;
 mod snapshot;
 mod sole_voter;
 mod start;
 mod storage;
+mod supporters;
 mod worker;
 
 #[cfg(test)]

@@ -132,9 +132,14 @@ impl Outbox {
 
 impl NodeShared {
     /// Sends a frame with this node's name and clock.
-    pub(super) fn send(&self, to: NodeId, lane: Lane, mut frame: pb::RaftFrame) {
+    pub(super) fn send(&self, to: NodeId, lane: Lane, frame: pb::RaftFrame) {
         RaftMetrics::inc(&self.metrics.frames_sent);
         RaftMetrics::add(&self.metrics.messages_sent, frame.messages.len() as u64);
+        self.send_uncounted(to, lane, frame);
+    }
+
+    /// Like [`Self::send`], for a frame that no range has caused.
+    pub(super) fn send_uncounted(&self, to: NodeId, lane: Lane, mut frame: pb::RaftFrame) {
         frame.clock = self.deps.clock.now().0;
         frame.cluster_id = self.config.cluster_id.clone();
         frame.from_node = self.config.node.0;

@@ -1,5 +1,5 @@
-//! Quiet groups (rule L6), without I/O: what a pair of nodes agrees on, per bucket of ranges, and
-//! when that agreement is broken.
+//! Quiet groups before epochs (rule L6), without I/O: what a pair of nodes agrees on, per bucket of
+//! ranges, and when that agreement is broken.
 //!
 //! A leader announces to all members of an idle group that it is quiet now (a flag in its last
 //! heartbeat). From then on the group is in the leader's [`QuietSet`] towards each member's node
@@ -16,7 +16,8 @@ use std::time::Duration;
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
 
-use super::config::{BUCKETS, MEMBER_ABSENT_AFTER, PAIR_SILENCE};
+use super::before_epochs::PAIR_SILENCE;
+use super::config::{BUCKETS, MEMBER_ABSENT_AFTER};
 
 /// The bucket of a range.
 pub fn bucket_of(range: RangeId) -> usize {

@@ -1,110 +1,45 @@
-//! Lets groups go quiet, keeps them so by the heartbeats of pairs, and wakes them (rule L6).
+//! Lets idle groups go quiet, and wakes them (rule L6). A quiet group gets no ticks. It wakes for a
+//! message or a request, and when the rounds report something that concerns it.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_proto::{NodeId, RangeId, pb};
-use raft::StateRole;
+use quorate_proto::RangeId;
 
-use super::config::*;
+use super::config::{ACTIVE_FOR, ORPHANS_PER_TICK, QUESTIONS_PER_LOOK, QUIET_AFTER_TICKS};
 use super::group::{Group, Quiet};
-use super::quiet::{CohortKey, bucket_of};
+use super::handle::NodeShared;
 use super::shared::RaftMetrics;
 use super::worker::Worker;
 
-/// The cohort of a group that is led here.
-fn cohort_of(group: &Group) -> CohortKey {
-    let [voters, _] = group.voters();
-    let others = voters.into_iter().filter(|peer| *peer != group.peer.0);
-    // A voter whose node is not known never answers.
-    let mut voters = Vec::from_iter(others.map(|peer| group.node_of(peer).unwrap_or(NodeId(0))));
-    voters.sort_unstable();
-    CohortKey { bucket: bucket_of(group.range), voters }
+impl Group {
+    /// Whether the replica leads, has applied its log, and has had nothing under way for a while.
+    pub fn leads_idly(&self) -> bool {
+        let raft = &self.raw.raft;
+        self.lead.as_ref().is_some_and(|lead| lead.serving && lead.transfer.is_none())
+            && self.leading()
+            && self.change.is_none()
+            && self.quiet.is_none()
+            && self.idle_ticks >= QUIET_AFTER_TICKS
+            && self.settled()
+            && !raft.has_pending_conf()
+            && raft.lead_transferee.is_none()
+            && self.voters()[1].is_empty()
+    }
+
+    /// Whether a replica of a range with epochs has nothing to do in its ticks.
+    pub fn may_rest(&self, node: &NodeShared, now: Duration) -> bool {
+        if self.lead.is_some() {
+            return self.leads_idly() && self.has_served_followers(node, now);
+        }
+        self.is_bound()
+            && self.idle_ticks >= QUIET_AFTER_TICKS
+            && !self.misses_leader()
+            && self.state.applied_index == self.raw.raft.raft_log.committed
+    }
 }
 
 impl Worker {
-    /// A pair's heartbeat, or the answer to ours.
-    pub(super) fn on_heartbeat(
-        &mut self,
-        from: NodeId,
-        heartbeat: pb::PairHeartbeat,
-        now: Duration,
-    ) {
-        let node = self.node.clone();
-        let number = self.number;
-        let mine = |bucket: usize| node.worker_of_bucket(bucket) == number;
-        let pair = self.pairs.entry(from).or_default();
-        if heartbeat.answer {
-            for bucket in pair.answered(&heartbeat, mine, now) {
-                self.wake_bucket(from, bucket, true, now);
-            }
-        } else {
-            let (answer, unequal) = pair.receive(&heartbeat, mine, now);
-            for bucket in unequal {
-                self.wake_bucket(from, bucket, false, now);
-            }
-            if let Some(answer) = answer {
-                self.outbox.push_heartbeat(from, answer);
-            }
-        }
-    }
-
-    pub(super) fn send_pair_heartbeats(&mut self) {
-        let now = self.now();
-        for (to, pair) in &mut self.pairs {
-            if let Some(heartbeat) = pair.heartbeat(now) {
-                self.outbox.push_heartbeat(*to, heartbeat);
-            }
-        }
-    }
-
-    /// Wakes the groups that have lost their majority, and some of those whose leader is silent.
-    pub(super) fn tick_quiet(&mut self, now: Duration) {
-        let may_lead = self.node.may_lead.load(std::sync::atomic::Ordering::SeqCst);
-        let lost = self
-            .cohorts
-            .iter()
-            .filter(|(key, _)| !may_lead || key.lacks_majority(&self.pairs, now));
-        for range in Vec::from_iter(lost.flat_map(|(_, cohort)| &cohort.ranges).copied()) {
-            self.wake(range, now);
-        }
-        let mut buckets = self.pairs.values().flat_map(|pair| &pair.buckets);
-        if !buckets.any(|bucket| bucket.followed_silent(now)) {
-            return self.orphans.clear();
-        }
-        if self.orphans.is_empty() {
-            self.orphans = self
-                .groups
-                .keys()
-                .rev()
-                .copied()
-                .filter(|range| self.is_orphan(*range, now))
-                .collect();
-        }
-        for range in self.orphans.split_off(self.orphans.len().saturating_sub(ORPHANS_PER_TICK)) {
-            self.wake_if_orphan(range, now);
-        }
-    }
-
-    /// Whether a group is quiet, and its leader's node has fallen silent.
-    fn is_orphan(&self, range: RangeId, now: Duration) -> bool {
-        let quiet = self.groups.get(&range).and_then(|group| group.quiet.as_ref());
-        let pair =
-            quiet.filter(|quiet| !quiet.led).and_then(|quiet| self.pairs.get(&quiet.nodes[0]));
-        pair.is_some_and(|pair| pair.buckets[bucket_of(range)].followed_silent(now))
-    }
-
-    pub(super) fn wake_if_orphan(&mut self, range: RangeId, now: Duration) {
-        if self.is_orphan(range, now) {
-            self.wake(range, now);
-        }
-    }
-
-    pub(super) fn renew_quiet_leases(&mut self, now: Duration) {
-        for (key, cohort) in &self.cohorts {
-            key.renew(&cohort.lease, &self.pairs, now);
-        }
-    }
-
     /// Publishes the groups that are awake, or were not long ago.
     pub(super) fn publish_active(&mut self, now: Duration) {
         self.rested.retain(|_, since| now < *since + ACTIVE_FOR);
@@ -112,112 +47,93 @@ impl Worker {
         *self.node.active[self.number].lock() = active.collect();
     }
 
-    fn quiet_ranges(&self, which: impl Fn(&Quiet) -> bool) -> Vec<RangeId> {
-        let quiet = self.groups.iter().filter(|(_, g)| g.quiet.as_ref().is_some_and(&which));
-        quiet.map(|(range, _)| *range).collect()
-    }
-
-    fn wake_bucket(&mut self, node: NodeId, bucket: usize, led: bool, now: Duration) {
-        let ranges = self.quiet_ranges(|quiet| quiet.led == led && quiet.nodes.contains(&node));
-        for range in ranges.into_iter().filter(|range| bucket_of(*range) == bucket) {
-            self.wake(range, now);
-        }
-    }
-
-    /// The quiet mark has just been put into this group's heartbeats.
-    pub(super) fn become_quiet_leader(&mut self, range: RangeId, now: Duration) {
+    /// Stops the ticks of a group.
+    pub(super) fn rest(&mut self, range: RangeId, quiet: Quiet) {
         let Some(group) = self.groups.get_mut(&range) else { return };
-        group.quiet_announced = false;
-        let nodes = group.other_nodes();
-        self.become_quiet(range, true, nodes, now);
-    }
-
-    /// The leader announces that the group is quiet. The follower accepts that only if it has
-    /// applied everything.
-    pub(super) fn become_quiet_follower(
-        &mut self,
-        range: RangeId,
-        from: u64,
-        term: u64,
-        index: u64,
-        now: Duration,
-    ) {
-        self.apply_deferred(&[range]);
-        let Some(group) = self.groups.get(&range) else { return };
-        let raft = &group.raw.raft;
-        let agreed = raft.state == StateRole::Follower
-            && raft.term == term
-            && raft.leader_id == from
-            && group.last_index() == index
-            && group.settled()
-            && group.quiet.is_none()
-            && group.initialised();
-        if let Some(node) = group.node_of(from).filter(|_| agreed) {
-            self.become_quiet(range, false, vec![node], now);
-        }
-    }
-
-    fn become_quiet(&mut self, range: RangeId, led: bool, nodes: Vec<NodeId>, now: Duration) {
-        let Some(group) = self.groups.get_mut(&range) else { return };
-        let term = group.term();
-        let last_index = group.last_index();
-        for node in &nodes {
-            let pair = self.pairs.entry(*node).or_default();
-            let bucket = &mut pair.buckets[bucket_of(range)];
-            match led {
-                true => bucket.add_led((range, term, last_index), now),
-                false => bucket.add_followed((range, term, last_index), now),
-            }
-        }
-        let cohort = led.then(|| cohort_of(group));
-        if let Some(key) = &cohort {
-            let cohort = self.cohorts.entry(key.clone()).or_default();
-            cohort.ranges.insert(range);
-            group.shared.share_lease(Some((cohort.lease.clone(), now)));
-        }
-        self.rested.insert(range, now);
-        group.quiet = Some(Quiet { since: now, term, last_index, led, nodes, cohort });
+        self.rested.insert(range, quiet.since);
+        group.quiet = Some(quiet);
         group.raw.mut_store().shrink();
         group.raw.raft.maybe_free_inflight_buffers();
         RaftMetrics::inc(&self.node.metrics.groups_quieted);
     }
 
-    /// Wakes a group if it is quiet. A follower's election timer starts at its last answer for the
-    /// group, because that may have renewed the lease.
+    /// Wakes a group if it is quiet.
     pub(super) fn wake(&mut self, range: RangeId, now: Duration) {
         let Some(group) = self.groups.get_mut(&range) else { return };
         let Some(quiet) = group.quiet.take() else { return };
         self.awake.insert(range);
         group.touch();
         group.raw.raft.election_elapsed = 0;
-        for node in &quiet.nodes {
-            let bucket = &mut self.pairs.entry(*node).or_default().buckets[bucket_of(range)];
-            if quiet.led {
-                let members = group.state.descriptor.iter().flat_map(|range| &range.replicas);
-                for member in members.filter(|member| member.node_id == node.0) {
-                    if let Some(at) = bucket.renewed_at(quiet.since) {
-                        group.rounds.answer_sent_at(member.peer_id, at);
-                    }
-                }
-            } else if bucket.followed_silent(now) {
-                let silence = now.saturating_sub(bucket.received_at().max(quiet.since));
-                let ticks = (silence.as_millis() / TICK.as_millis()).min(ELECTION_TICKS.into());
-                group.raw.raft.election_elapsed = ticks as usize;
-                group.campaign_soon();
-            }
-            let set = if quiet.led { &mut bucket.led } else { &mut bucket.followed };
-            set.remove(range, quiet.term, quiet.last_index);
-        }
-        if let Some(key) = quiet.cohort {
-            group.publish(now);
-            group.shared.share_lease(None);
-            let cohort = self.cohorts.entry(key.clone()).or_default();
-            if cohort.ranges.remove(&range) && cohort.ranges.is_empty() {
-                self.cohorts.remove(&key);
-            }
-            group.raw.ping();
-        }
+        self.leave_pairs(range, quiet, now);
         RaftMetrics::inc(&self.node.metrics.groups_woken);
         self.dirty.insert(range);
+    }
+
+    /// Looks at all groups if the rounds have news. Leaders wake if they have something to send.
+    /// Deserted followers hold their elections at once if they were active lately, else in turn.
+    pub(super) fn follow_rounds(&mut self, now: Duration) {
+        let may_lead = self.node.may_lead.load(Ordering::SeqCst);
+        let seen = (self.node.rounds.lock().changes(), may_lead);
+        if std::mem::replace(&mut self.rounds_seen, seen) == seen {
+            return;
+        }
+        let (mut leaders, mut active) = (Vec::new(), Vec::new());
+        self.deserted.clear();
+        for (range, group) in self.groups.iter().rev().filter(|(_, group)| group.has_epochs()) {
+            if group.lead.is_some() {
+                let rests = || may_lead && group.has_served_followers(&self.node, now);
+                leaders.extend((group.quiet.is_some() && !rests()).then_some(*range));
+            } else if group.is_deserted(&self.node) {
+                let is_active = group.quiet.is_none() || self.rested.contains_key(range);
+                if is_active { &mut active } else { &mut self.deserted }.push(*range);
+            }
+        }
+        leaders.into_iter().for_each(|range| self.wake(range, now));
+        active.into_iter().rev().for_each(|range| self.elect_if_deserted(range, now));
+        self.elect_some(now);
+    }
+
+    /// Starts the next elections of idle ranges.
+    pub(super) fn elect_some(&mut self, now: Duration) {
+        for range in self.deserted.split_off(self.deserted.len().saturating_sub(ORPHANS_PER_TICK)) {
+            self.elect_if_deserted(range, now);
+        }
+    }
+
+    fn elect_if_deserted(&mut self, range: RangeId, now: Duration) {
+        if !self.groups.get(&range).is_some_and(|group| group.is_deserted(&self.node)) {
+            return;
+        }
+        self.wake(range, now);
+        let Some(group) = self.groups.get_mut(&range) else { return };
+        if group.unbind(&self.node) {
+            group.campaign_if_due(&self.node, &[], now, &mut self.rng);
+            self.dirty.insert(range);
+        }
+    }
+
+    /// A request has come to a follower, so its sender may have found no leader.
+    pub(super) fn on_wanted(&mut self, range: RangeId, now: Duration) {
+        self.wake_if_orphan(range, now);
+        self.elect_if_deserted(range, now);
+        if let Some(group) = self.groups.get_mut(&range) {
+            group.ask_leader(now);
+            self.dirty.extend((!group.notices.is_empty()).then_some(range));
+        }
+    }
+
+    /// Lets the followers that have heard nothing for longest ask their leaders. That finds a
+    /// replica whose removal or release was lost, at a cost that no number of ranges raises.
+    pub(super) fn question_leaders(&mut self, now: Duration) {
+        let bound = self.groups.values().filter(|group| group.is_bound());
+        let checked = bound.map(|group| (group.loyalty.checked_at, group.range));
+        let mut due = Vec::from_iter(checked.filter(|(at, _)| now >= *at + ACTIVE_FOR));
+        if due.len() > QUESTIONS_PER_LOOK {
+            due.select_nth_unstable(QUESTIONS_PER_LOOK);
+        }
+        for (_, range) in due.into_iter().take(QUESTIONS_PER_LOOK) {
+            self.groups.get_mut(&range).into_iter().for_each(|group| group.ask_leader(now));
+            self.dirty.insert(range);
+        }
     }
 }

@@ -52,8 +52,8 @@ impl Driver {
         RaftHandle { shared: self.shared.clone() }
     }
 
-    /// Runs each worker on a thread of its own, and the notices of a busy node on another. The
-    /// timer runs on this runtime, so a node that reads no frames lets no notice expire.
+    /// Runs each worker on a thread of its own, and so the rounds and the notices of a busy node.
+    /// The timer runs on this runtime, so a node that reads no frames lets no notice expire.
     ///
     /// # Errors
     /// A thread could not be started.
@@ -68,8 +68,17 @@ impl Driver {
         let shared = self.shared.clone();
         let thread = std::thread::Builder::new().name(String::from("raft-notices"));
         threads.push(thread.spawn(move || notify_blocking(&shared, &stopped))?);
+        let (keeps_rounds, stopped) = std::sync::mpsc::channel();
+        let shared = self.shared.clone();
+        let thread = std::thread::Builder::new().name(String::from("raft-rounds"));
+        threads.push(thread.spawn(move || send_rounds_blocking(&shared, &stopped))?);
         let tasks = spawn_timers(&self.shared, runtime);
-        Ok(Running { shared: self.shared, threads, tasks, keeps_notifying: Some(keeps_notifying) })
+        Ok(Running {
+            shared: self.shared,
+            threads,
+            tasks,
+            keep_running: vec![keeps_notifying, keeps_rounds],
+        })
     }
 
     /// Runs the workers as tasks of the current runtime: for simulations, whose logs do not block.
@@ -80,7 +89,8 @@ impl Driver {
         }
         tasks.extend(spawn_timers(&self.shared, &tokio::runtime::Handle::current()));
         tasks.push(tokio::spawn(notify_async(self.shared.clone())));
-        Running { shared: self.shared, threads: Vec::new(), tasks, keeps_notifying: None }
+        tasks.push(tokio::spawn(send_rounds_async(self.shared.clone())));
+        Running { shared: self.shared, threads: Vec::new(), tasks, keep_running: Vec::new() }
     }
 }
 
@@ -176,6 +186,7 @@ async fn tick(shared: Arc<NodeShared>) {
         interval.tick().await;
         shared.post_to_all(|| Input::Tick);
         shared.busy.note_tick(shared.deps.clock.monotonic());
+        shared.liveness.note_tick(shared.deps.clock.monotonic());
     }
 }
 
@@ -192,13 +203,23 @@ async fn notify_async(shared: Arc<NodeShared>) {
     }
 }
 
+fn send_rounds_blocking(shared: &NodeShared, stopped: &Receiver<()>) {
+    while stopped.recv_timeout(shared.step_rounds()) == Err(RecvTimeoutError::Timeout) {}
+}
+
+async fn send_rounds_async(shared: Arc<NodeShared>) {
+    loop {
+        tokio::time::sleep(shared.step_rounds()).await;
+    }
+}
+
 /// Running workers.
 pub struct Running {
     shared: Arc<NodeShared>,
     threads: Vec<std::thread::JoinHandle<()>>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
-    /// The thread of the notices ends when this is dropped.
-    keeps_notifying: Option<Sender<()>>,
+    /// The threads of the notices and the rounds end when these are dropped.
+    keep_running: Vec<Sender<()>>,
 }
 
 impl Running {
@@ -211,7 +232,7 @@ impl Running {
     /// threads have ended; what they wrote to the engine is not flushed by this.
     pub fn stop(self) {
         self.shared.post_to_all(|| Input::Stop);
-        drop(self.keeps_notifying);
+        drop(self.keep_running);
         for thread in self.threads {
             // A panic was reported by the watch already.
             let _ = thread.join();

@@ -11,10 +11,21 @@ use quorate_proto::{PeerId, RangeId};
 use super::lease::lease_length;
 use super::machine::LeaseState;
 use super::quiet::SharedLease;
+use super::supporters::Supporters;
 use crate::counters::counters;
 
 /// The lease of a cohort, and since when a group is in it.
 type LeaseShare = (Arc<SharedLease>, Duration);
+
+/// A replica's lease, and what renews it without the worker.
+#[derive(Debug, Default)]
+struct Lease {
+    state: LeaseState,
+    /// Set from the election of this replica on, if its range has epochs.
+    supporters: Option<Arc<Supporters>>,
+    /// Before epochs, set while the group is led here and quiet.
+    share: Option<LeaseShare>,
+}
 
 /// One replica as request tasks see it. Written by its worker only.
 ///
@@ -25,8 +36,7 @@ type LeaseShare = (Arc<SharedLease>, Duration);
 pub struct GroupShared {
     range: RangeId,
     peer: PeerId,
-    /// The share is there while the group is led here and quiet.
-    lease: Mutex<(LeaseState, Option<LeaseShare>)>,
+    lease: Mutex<Lease>,
     queued_bytes: AtomicU64,
     takes_part: AtomicBool,
     replayed: AtomicBool,
@@ -56,15 +66,24 @@ impl GroupShared {
 
     /// Role, term and lease in one consistent copy.
     pub fn lease(&self) -> LeaseState {
-        let (state, quiet) = &*self.lease.lock();
-        let shared = quiet.as_ref().filter(|_| state.serving);
-        let renewed = shared.and_then(|(lease, since)| Some(lease.start(*since)? + lease_length()));
+        let Lease { state, supporters, share } = &*self.lease.lock();
+        if !state.serving {
+            return *state;
+        }
+        let shared = share.as_ref().and_then(|(lease, since)| lease.start(*since));
+        let renewed = shared.map(|start| start + lease_length());
+        let renewed = renewed.max(supporters.as_ref().map(|supporters| supporters.end()));
         LeaseState { lease_end: state.lease_end.max(renewed.unwrap_or_default()), ..*state }
+    }
+
+    /// Lets these promises renew the lease of the current term.
+    pub(crate) fn rest_lease_on(&self, supporters: Arc<Supporters>) {
+        self.lease.lock().supporters = Some(supporters);
     }
 
     /// Lets the lease of a cohort renew this one from a time on, or with `None` no longer.
     pub(crate) fn share_lease(&self, shared: Option<LeaseShare>) {
-        self.lease.lock().1 = shared;
+        self.lease.lock().share = shared;
     }
 
     /// Whether the replica votes, appends and leads.
@@ -95,9 +114,9 @@ impl GroupShared {
             state.serving || state.lease_end.is_zero(),
             "lease_end is non-zero only while serving"
         );
-        let (slot, quiet) = &mut *self.lease.lock();
+        let Lease { state: slot, supporters, share } = &mut *self.lease.lock();
         if slot.term != state.term {
-            *quiet = None;
+            (*supporters, *share) = (None, None);
         }
         assert!(slot.term <= state.term, "the term never goes back");
         *slot = state;

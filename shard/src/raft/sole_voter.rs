@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use protobuf::Message as _;
-use quorate_proto::{NodeId, RangeId, pb};
+use quorate_proto::{Feature, NodeId, RangeId, pb};
 use raft::GetEntriesContext;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, Entry, EntryType, HardState};
 
@@ -15,7 +15,7 @@ use super::worker::Worker;
 use crate::engine::install::resume_installs;
 use crate::engine::{Batch, Cf, Engine, KeySpan, local};
 use crate::log::{LogBatch, LogStore, Truncated};
-use crate::range::{META_RANGE, meta, version_of};
+use crate::range::{META_RANGE, epoch_rows, meta, version_of};
 
 /// The name under which the engine keeps the id of the last plan that it has applied.
 const APPLIED_PLAN: &str = "recovery";
@@ -114,6 +114,9 @@ pub fn apply_plan(
             rows.put(Cf::Local, &local::range_state_key(id), &state.encode_to_vec());
             if id == META_RANGE {
                 meta::recover(plan, &*engine.snapshot(), &mut rows)?;
+                if Feature::Epochs.is_in(state.format) {
+                    epoch_rows::recover(plan, &*engine.snapshot(), &mut rows)?;
+                }
             }
         }
         rows.put(Cf::Local, &mark, &id);

@@ -155,6 +155,8 @@ impl Worker {
         if let Some(lead) = group.lead.take() {
             group.publish(now);
             group.notify_machine(RoleEvent::Lost { term: lead.term, leader: None });
+            group.release_followers(lead.term);
+            group.notices.drain(..).for_each(|(to, release)| self.outbox.push_control(to, release));
         }
         group.forget_waiters();
         if let Some(machine) = &mut group.machine {

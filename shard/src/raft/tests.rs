@@ -1,5 +1,6 @@
 //! Tests of the driver: whole clusters on manual clocks.
 
+mod bindings;
 mod busy;
 mod catching_up;
 mod deferring;
@@ -14,7 +15,8 @@ use std::time::Duration;
 use quorate_proto::{NodeId, PeerId, RangeId, Timestamp};
 use quorate_txn::injected_bugs::Bug;
 
-use self::harness::{Cluster, RANGE, descriptor};
+use self::harness::{BEFORE_EPOCHS, Cluster, FORMATS, RANGE, descriptor};
+use super::before_epochs::PAIR_SILENCE;
 use super::config::*;
 use super::handle::Input;
 use super::held::Urgency;
@@ -96,7 +98,7 @@ fn held_proposals_keep_their_order_and_share_a_log_write() {
 /// has passed the floor that the wait ended with.
 #[test]
 fn new_leader_serves_after_one_lease_and_writes_after_one_clock_offset() {
-    let mut cluster = Cluster::empty(3, 7);
+    let mut cluster = Cluster::empty_of_format(3, 7, BEFORE_EPOCHS);
     cluster.create(descriptor(RANGE, &[1, 2, 3]));
     let mut leader = 0;
     cluster.wait("an election is won", |c| {
@@ -181,8 +183,8 @@ fn all_replicas_killed_at_once_come_back_with_everything_acknowledged() {
 /// L1, L2: `Cluster::settle` fails if two nodes could serve at the same time.
 #[test]
 fn partitioned_leaders_lease_ends_before_another_serves() {
-    for seed in 20..30 {
-        let mut cluster = Cluster::new(3, seed);
+    for (seed, format) in (20..30).zip(FORMATS.into_iter().cycle()) {
+        let mut cluster = Cluster::of_format(3, seed, format);
         let old = cluster.leader(RANGE).unwrap();
         let term = cluster.nodes[&old].handle().lease(RANGE).unwrap().term;
         for other in (1..=3).filter(|other| *other != old) {
@@ -214,7 +216,7 @@ fn partitioned_leaders_lease_ends_before_another_serves() {
 fn leader_elected_by_restarted_followers_waits_out_the_old_lease() {
     let mut elected_within_lease = 0;
     for seed in 300..312 {
-        let mut cluster = Cluster::new(3, seed);
+        let mut cluster = Cluster::before_epochs(3, seed);
         let old = cluster.leader(RANGE).unwrap();
         for other in (1..=3).filter(|other| *other != old) {
             cluster.router.cut(NodeId(old), NodeId(other));
@@ -454,7 +456,7 @@ fn the_few_large_entries_of_a_load_leave_every_log() {
 /// L6: idle groups cost one heartbeat per pair, keep their lease, and wake for traffic.
 #[test]
 fn idle_groups_go_quiet_keep_their_lease_and_wake() {
-    let mut cluster = Cluster::new(3, 70);
+    let mut cluster = Cluster::before_epochs(3, 70);
     cluster.write(RANGE, "a", "1");
     cluster.wait("all replicas are quiet", |c| (1..=3).all(|node| c.quiet(node, RANGE)));
     let leader = cluster.leader(RANGE).unwrap();
@@ -473,8 +475,8 @@ fn idle_groups_go_quiet_keep_their_lease_and_wake() {
 
 #[test]
 fn quiet_groups_leader_is_missed_and_followed() {
-    for seed in 71..76 {
-        let mut cluster = Cluster::new(3, seed);
+    for (seed, format) in (71..76).zip(FORMATS.into_iter().cycle()) {
+        let mut cluster = Cluster::of_format(3, seed, format);
         cluster.wait("all replicas are quiet", |c| (1..=3).all(|node| c.quiet(node, RANGE)));
         let leader = cluster.leader(RANGE).unwrap();
         cluster.kill(leader);
@@ -489,8 +491,8 @@ fn quiet_groups_leader_is_missed_and_followed() {
 /// A quiet leader cut off from its followers loses its lease in time, too.
 #[test]
 fn quiet_leaders_lease_ends_when_the_pair_is_cut() {
-    for seed in 76..81 {
-        let mut cluster = Cluster::new(3, seed);
+    for (seed, format) in (76..81).zip(FORMATS.into_iter().cycle()) {
+        let mut cluster = Cluster::of_format(3, seed, format);
         cluster.wait("all replicas are quiet", |c| (1..=3).all(|node| c.quiet(node, RANGE)));
         let old = cluster.leader(RANGE).unwrap();
         for other in (1..=3).filter(|other| *other != old) {
@@ -676,9 +678,9 @@ fn proposals_of_another_term_or_to_a_follower_are_refused() {
 #[test]
 fn random_faults_lose_nothing_acknowledged() {
     use rand::{Rng as _, SeedableRng as _};
-    for seed in 200..210 {
+    for (seed, format) in (200..210).zip(FORMATS.into_iter().cycle()) {
         let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
-        let mut cluster = Cluster::new(3, seed);
+        let mut cluster = Cluster::of_format(3, seed, format);
         let mut asked: Vec<(u64, u64, u32)> = Vec::new();
         let mut kept = Vec::new();
         let mut down = None;

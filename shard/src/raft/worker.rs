@@ -19,7 +19,7 @@ use super::appends;
 use super::apply::Committed;
 use super::config::*;
 use super::encoding::take_entry_data;
-use super::group::{Group, HeartbeatNote};
+use super::group::{Group, HeartbeatNote, Quiet};
 use super::handle::{Input, NodeShared};
 use super::held::Proposal;
 use super::machine::{ProposeError, RoleEvent};
@@ -46,6 +46,10 @@ pub(crate) struct Worker {
     pub cohorts: BTreeMap<CohortKey, Cohort>,
     /// Quiet groups whose leader is silent, in the reverse order of their turn.
     pub orphans: Vec<RangeId>,
+    /// The same for ranges with epochs.
+    pub deserted: Vec<RangeId>,
+    /// The changes of the rounds, and whether the node may lead, when the groups were last checked.
+    pub rounds_seen: (u64, bool),
     /// When the groups went quiet that did so recently.
     pub rested: BTreeMap<RangeId, Duration>,
     pub rng: StdRng,
@@ -76,6 +80,8 @@ impl Worker {
             pairs: BTreeMap::new(),
             cohorts: BTreeMap::new(),
             orphans: Vec::new(),
+            deserted: Vec::new(),
+            rounds_seen: (0, true),
             rested: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             outbox: Outbox::default(),
@@ -115,6 +121,7 @@ impl Worker {
             self.stop(now);
             return false;
         }
+        self.follow_rounds(now);
         self.tick_if_due(now);
         for _ in 0..ROUNDS_PER_PASS_MAX {
             if self.dirty.is_empty() || self.failed.is_some() {
@@ -169,7 +176,7 @@ impl Worker {
                     self.dirty.insert(range);
                 }
             }
-            Input::Wanted { range } => self.wake_if_orphan(range, now),
+            Input::Wanted { range } => self.on_wanted(range, now),
             Input::Unreachable { node } => self.on_unreachable(node, now),
             Input::Transfer { range, to, answer } => self.transfer(range, to, answer, now),
             Input::Change { range, change, answer } => self.change(range, change, answer, now),
@@ -227,7 +234,11 @@ impl Worker {
         }
         self.next_tick = now + TICK;
         self.ticks += 1;
-        let (mut held, mut is_due) = (Vec::new(), false);
+        for (node, pair) in &mut self.pairs {
+            let answered_at = self.node.last_answer(*node).map(|(_, sent_at)| sent_at);
+            pair.heard_at = pair.heard_at.max(answered_at.unwrap_or_default());
+        }
+        let (mut held, mut idle, mut is_due) = (Vec::new(), Vec::new(), false);
         let busy = self.node.busy.nodes();
         self.awake
             .retain(|range| self.groups.get(range).is_some_and(|group| group.quiet.is_none()));
@@ -241,7 +252,9 @@ impl Worker {
                 group.tick(&self.node, &busy, now, &mut self.rng);
                 group.publish(now);
                 let is_absent = |node| self.pairs.get(&node).is_none_or(|pair| pair.is_absent(now));
-                if group.may_quiet(is_absent, now) {
+                if group.has_epochs() {
+                    idle.extend(group.may_rest(&self.node, now).then_some(*range));
+                } else if group.may_quiet(is_absent, now) {
                     group.quiet_announced = true;
                     group.raw.ping();
                 }
@@ -251,6 +264,10 @@ impl Worker {
         if is_due {
             self.apply_all_deferred();
         }
+        for range in idle {
+            self.rest(range, Quiet { since: now, ..Quiet::default() });
+        }
+        self.elect_some(now);
         self.tick_quiet(now);
         self.resume_held(held);
         if self.ticks.is_multiple_of(u64::from(HEARTBEAT_TICKS)) {
@@ -278,6 +295,7 @@ impl Worker {
         for range in dirty {
             let Some(group) = self.groups.get_mut(&range) else { continue };
             group.notice_role(&self.node, now, &mut self.rng);
+            group.notices.drain(..).for_each(|(to, notice)| self.outbox.push_control(to, notice));
             if !group.raw.has_ready() {
                 continue;
             }
@@ -429,10 +447,11 @@ impl Worker {
                 }
                 _ => {}
             }
+            let support = group.support_in(&mut message);
             let entry_data = take_entry_data(&mut message);
             let Ok(bytes) = message.write_to_bytes() else { continue };
             let Some((node, envelope)) = group.envelope(message.to, bytes) else { continue };
-            let envelope = pb::RaftMessage { entry_data, ..envelope };
+            let envelope = pb::RaftMessage { entry_data, support, ..envelope };
             match message.get_msg_type() {
                 MessageType::MsgAppend if group.is_spare(message.to) => {
                     self.outbox.push_for_later(node, envelope);

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate_proto::{NodeId, Timestamp, pb};
+use quorate_proto::{NodeEpoch, NodeId, Timestamp, TxnId, pb};
 
 use super::errors::Outcome;
 use crate::engine::KeySpan;
@@ -22,6 +22,10 @@ pub trait Cluster: Send + Sync {
     /// Sends a request to a range on another node. On return that node's clock has been observed
     /// (rule R3).
     async fn ask(&self, node: NodeId, request: pb::RangeRequest) -> Outcome;
+
+    /// The ids of which the holder of an epoch says that they run no more (rule E10). Without an
+    /// answer there are none.
+    async fn inquire(&self, epoch: NodeEpoch, ids: &[TxnId]) -> Vec<TxnId>;
 
     /// Makes the rows of this node durable.
     async fn flush(&self) -> Result<(), pb::RangeError>;

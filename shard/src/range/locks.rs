@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{TxnId, pb};
-use quorate_txn::config::ADVISORY_LOCK_LIFETIME;
+use quorate_proto::{NodeEpoch, TxnId, pb};
+use quorate_txn::before_epochs::ADVISORY_LOCK_LIFETIME;
 use quorate_txn::keys::has_advisory_keys;
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
 use quorate_txn::leader::row_locks::RowLocks;
@@ -215,6 +215,9 @@ impl Replica {
             let now = node.clock.monotonic();
             let step = leader.lock(request, progress, &view, now, &mut woken);
             core.parked.wake(&woken);
+            if !node.may_have_row_locks.load(Ordering::Relaxed) {
+                node.may_have_row_locks.store(true, Ordering::Relaxed);
+            }
             match step.map_err(|e| self.broken(&e))? {
                 Locking::Queued { key, blockers } => {
                     let owner = request.owner.as_ref().and_then(|who| TxnId::from_bytes(&who.id));
@@ -264,7 +267,26 @@ impl Replica {
         Ok(Answer::Unlock(pb::UnlockResponse {}))
     }
 
-    /// Renews these owners. With `sweeps` it drops those that have had no keepalive for too long.
+    /// Drops the owners that `is_gone` picks by their ids, epochs and last requests, and returns
+    /// the others that name an epoch (rule E10).
+    pub(crate) fn drop_gone_owners(
+        &self,
+        is_gone: &dyn Fn(TxnId, NodeEpoch, Duration) -> bool,
+    ) -> Vec<(TxnId, NodeEpoch, Duration)> {
+        let mut core = self.core.lock();
+        let Some(leader) = core.leader.as_mut().filter(|leader| !leader.rows.is_empty()) else {
+            return Vec::new();
+        };
+        let woken = leader.rows.drop_gone(is_gone, self.node.clock.monotonic());
+        let left = Vec::from_iter(leader.rows.owners_with_epochs());
+        core.parked.wake(&woken);
+        drop(core);
+        // Commits wait for them, too.
+        self.changed.notify_waiters();
+        left
+    }
+
+    /// Renews these owners, which name no epoch. With `sweeps` it drops the expired ones.
     pub(crate) fn keep_locks(&self, owners: &[TxnId], sweeps: bool) {
         let now = self.node.clock.monotonic();
         let mut core = self.core.lock();

@@ -28,17 +28,20 @@ pub const BOOTSTRAP_NODE: quorate_proto::NodeId = quorate_proto::NodeId(1);
 /// The first range of the database.
 pub const FIRST_DB_RANGE: RangeId = RangeId(2);
 
-fn get<M: Message + Default>(view: &dyn EngineSnapshot, key: &[u8]) -> Result<Option<M>, String> {
+pub(super) fn get<M: Message + Default>(
+    view: &dyn EngineSnapshot,
+    key: &[u8],
+) -> Result<Option<M>, String> {
     let bytes = view.get(Cf::Latest, key).map_err(|e| e.to_string())?;
     bytes.map(|bytes| M::decode(bytes).map_err(|e| e.to_string())).transpose()
 }
 
-fn put(batch: &mut Batch, key: &[u8], value: &impl Message) {
+pub(super) fn put(batch: &mut Batch, key: &[u8], value: &impl Message) {
     batch.put(Cf::Latest, key, &value.encode_to_vec());
 }
 
 /// Rows from `from` up to the end of the prefix, until `take` returns `false`.
-fn walk<M: Message + Default>(
+pub(super) fn walk<M: Message + Default>(
     view: &dyn EngineSnapshot,
     from: &[u8],
     upto: &[u8],

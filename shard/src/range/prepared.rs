@@ -36,7 +36,9 @@ impl Replica {
         deadline: Instant,
     ) -> Outcome {
         let anchor = request.txn.as_ref().map(|txn| txn.anchor.clone()).unwrap_or_default();
-        self.replicate(epoch, &[&anchor], Command::Promise(request), deadline).await
+        let admit_until = request.admit_until;
+        self.replicate_until(epoch, &[&anchor], Command::Promise(request), admit_until, deadline)
+            .await
     }
 
     /// No disk refuses the verdict. The resolves of its locks wait for room (rule S10).

@@ -1,4 +1,4 @@
-//! Reading at the leader: reads, scans, checks, look-ups and heartbeats. (Without its lease:
+//! Reading at the leader: reads, scans, checks and hints. (Without its lease:
 //! [`super::closed`].)
 //!
 //! # The order of a read (rules L1, P1, R1, R4)
@@ -11,20 +11,15 @@
 //! keys that left, and garbage collection may have taken what was to be read.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{KeyRead, Timestamp, TxnId, pb};
 use quorate_txn::apply::{StateView as _, ViewError, checks};
-use quorate_txn::config::LOOKUP_WAIT;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys;
 use quorate_txn::leader::{DecidedLock, LeaderState, ReadSet, ReadStart, Window, uncertain};
-use quorate_txn::state::{Record, TxnMeta};
-use tokio::time::Instant;
 
 use super::ScanRun;
 use super::config::{
@@ -34,7 +29,7 @@ use super::config::{
 use super::errors::{self, Outcome};
 use super::metrics::RangeMetrics;
 use super::replica::{Core, Replica, floors_of, span_of};
-use super::requests::{Attempt, now};
+use super::requests::Attempt;
 use crate::engine::{EngineSnapshot, KeySpan};
 use crate::mvcc::{self, Blocked, EngineView, Locks, Read, ReadAt, ScanEnd, ScanLimits};
 
@@ -97,7 +92,7 @@ impl Replica {
     }
 
     /// A timestamp above this node's clock would stop writers for as long as it is ahead.
-    fn check_read_ts(&self, read_ts: Timestamp) -> Result<(), pb::RangeError> {
+    pub(super) fn check_read_ts(&self, read_ts: Timestamp) -> Result<(), pb::RangeError> {
         let clock = &self.node.clock;
         let limit = clock.physical().bound_after(clock.max_offset());
         if read_ts <= limit.max(clock.last()) {
@@ -648,71 +643,6 @@ impl Replica {
         Ok(Attempt::Done(Answer::Check(pb::CheckResponse {})))
     }
 
-    /// Rule P11: returns when decided, expired, or after the time asked for.
-    pub(crate) async fn lookup(
-        self: &Arc<Self>,
-        epoch: Option<pb::Epoch>,
-        request: &pb::LookupRequest,
-        deadline: Instant,
-    ) -> Outcome {
-        let Some(txn) = request.txn.as_ref().and_then(TxnMeta::from_pb) else {
-            return Err(errors::invalid("it names no transaction"));
-        };
-        let wait = Duration::from_millis(u64::from(request.wait_ms));
-        let until = deadline.min(now() + wait);
-        let (push_to, mut known) = (Timestamp(request.push_to), None);
-        self.check_read_ts(push_to)?;
-        loop {
-            let changed = self.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
-            let (answer, expires_in) = self.look(epoch, (&txn, push_to), &mut known)?;
-            let decided = matches!(
-                answer.status.as_ref().and_then(|status| status.state.as_ref()),
-                Some(pb::txn_status::State::Verdict(_))
-            );
-            if decided || answer.expired || answer.is_pushed || now() >= until {
-                return Ok(Answer::Lookup(answer));
-            }
-            let wake = until.min(now() + expires_in);
-            // Either way the look-up is answered anew.
-            let _ = tokio::time::timeout_at(wake, changed).await;
-        }
-    }
-
-    fn look(
-        &self,
-        epoch: Option<pb::Epoch>,
-        (txn, push_to): (&TxnMeta, Timestamp),
-        known: &mut Option<(Bytes, Record)>,
-    ) -> Result<(pb::LookupResponse, Duration), pb::RangeError> {
-        let term = self.lead()?;
-        let clock = &self.node.clock;
-        let found = {
-            let mut core = self.core.lock();
-            let end = keys::next_key(&txn.anchor);
-            self.check_route(&core, epoch, std::iter::once((&txn.anchor[..], &end[..])))?;
-            if core.leaving(&txn.anchor) {
-                return Err(errors::unavailable(format!("{} is being split", self.range)));
-            }
-            let bounds = span_of(&core.descriptor());
-            let leader = self.leader(&mut core, term)?;
-            let snapshot = self.node.engine.snapshot();
-            let view = EngineView::new(&*snapshot, bounds);
-            let record =
-                view.record_again(&txn.anchor, txn.id, known).map_err(|e| self.broken(&e))?;
-            let now = clock.monotonic();
-            let mut answer = leader.lookup(txn, record, now)?;
-            leader.push((txn, record), push_to, &mut answer);
-            match record.is_some_and(Record::is_prepared) {
-                true => (answer, LOOKUP_WAIT),
-                false => (answer, leader.expires_at(txn.id).saturating_sub(now)),
-            }
-        };
-        self.still_leads(term)?;
-        Ok(found)
-    }
-
     /// Rule P10. A hint that fails is harmless: a reader that runs into the lock asks the anchor.
     pub(crate) fn hint(&self, epoch: Option<pb::Epoch>, request: &pb::HintRequest) -> Outcome {
         let term = self.lead()?;
@@ -726,22 +656,6 @@ impl Replica {
         self.leader(&mut core, term)?.hint(request)?;
         RangeMetrics::inc(&self.node.metrics.hints);
         Ok(Answer::Hint(pb::HintResponse {}))
-    }
-
-    pub(crate) fn heartbeat(
-        &self,
-        epoch: Option<pb::Epoch>,
-        request: &pb::HeartbeatRequest,
-    ) -> Outcome {
-        let now = self.node.clock.monotonic();
-        // Before the lease check: a heartbeat counts without a lease.
-        let recorded = self.core.lock().leader.as_mut().map(|leader| leader.hear(request, now));
-        self.lead()?;
-        let end = keys::next_key(&request.anchor);
-        let anchor = std::iter::once((&request.anchor[..], &end[..]));
-        self.check_route(&self.core.lock(), epoch, anchor)?;
-        recorded.unwrap_or_else(|| Err(errors::no_lease(self.range)))?;
-        Ok(Answer::Heartbeat(pb::HeartbeatResponse {}))
     }
 }
 

@@ -4,12 +4,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use quorate_proto::pb::range_response::Body;
-use quorate_proto::{NodeId, OLDEST_FORMAT, PeerId, RangeId, Timestamp, child_span, pb, trace};
+use quorate_proto::{
+    Epochs, NodeId, OLDEST_FORMAT, PeerId, RangeId, Timestamp, child_span, pb, trace,
+};
 use quorate_txn::apply::{Floors, Mutation};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::injected_bugs::Bug;
@@ -529,6 +532,8 @@ pub struct Ranges {
     pub engine: Arc<dyn Engine>,
     /// The node's clock.
     pub clock: Arc<NodeClock>,
+    /// The liveness epochs of this process and of all nodes.
+    pub epochs: Arc<Epochs>,
     /// Runs scan programs.
     pub programs: Arc<dyn ScanEngine>,
     /// The reserve of rule S5; none where there is no disk.
@@ -540,6 +545,8 @@ pub struct Ranges {
     pub(crate) charges: super::charges::Charges,
     /// A leader here waits for the holders of advisory locks (rule W9).
     pub(crate) grace_began: Notify,
+    /// A leader here may have row locks (rule E10).
+    pub(crate) may_have_row_locks: AtomicBool,
     pub(super) change_index: super::index_coverage::ChangeIndex,
     node: NodeId,
     raft: OnceLock<RaftHandle>,
@@ -560,9 +567,13 @@ impl Ranges {
         disk: Option<Arc<DiskGuard>>,
         events: Arc<dyn RangeEvents>,
     ) -> Arc<Self> {
+        let timer = clock.clone();
+        // Rule T5: a monotonic clock that may have stood still proves no lease.
+        let now = move || if timer.may_have_slept() { Duration::MAX } else { timer.monotonic() };
         Arc::new(Self {
             engine,
             clock,
+            epochs: Epochs::new(node, now),
             programs,
             disk,
             metrics: super::metrics::RangeMetrics::default(),
@@ -571,6 +582,7 @@ impl Ranges {
             split_locks: Default::default(),
             charges: Default::default(),
             grace_began: Notify::new(),
+            may_have_row_locks: AtomicBool::new(false),
             change_index: Default::default(),
             raft: OnceLock::new(),
             cluster: OnceLock::new(),
@@ -587,6 +599,7 @@ impl Ranges {
 
     /// Connects the driver, once.
     pub fn attach(&self, raft: RaftHandle) {
+        raft.set_epochs(self.epochs.clone());
         // Attached once by contract; a second handle would be of the same driver.
         let _ = self.raft.set(raft);
     }

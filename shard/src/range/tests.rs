@@ -41,6 +41,7 @@ mod answering;
 mod clearing;
 mod closed;
 mod disks;
+mod fences;
 mod heartbeats;
 mod ingesting;
 mod large_rows;
@@ -116,6 +117,11 @@ impl Cluster for Around {
         }
     }
 
+    /// No gateway runs anything.
+    async fn inquire(&self, _: quorate_proto::NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
+        ids.to_vec()
+    }
+
     async fn flush(&self) -> Result<(), pb::RangeError> {
         self.0.upgrade().expect("it runs").engine.flush().expect("in memory");
         Ok(())
@@ -182,6 +188,16 @@ fn ranges_of(
 impl Bench {
     /// A range that serves and takes proposals.
     async fn new(disk: Option<Arc<DiskGuard>>) -> Self {
+        Self::of_state(first_state(), disk).await
+    }
+
+    /// One whose lease ends when time passes without a tick. With epochs, a sole voter's lasts.
+    async fn with_lapsing_lease() -> Self {
+        let format = quorate_proto::Feature::Epochs.format() - 1;
+        Self::of_state(pb::RangeState { format, ..first_state() }, None).await
+    }
+
+    async fn of_state(state: pb::RangeState, disk: Option<Arc<DiskGuard>>) -> Self {
         let (physical, programs) = (physical(), Programs::default());
         let dir = tempfile::tempdir().expect("a temporary folder");
         let ranges = ranges_of(&physical, &programs, disk);
@@ -206,7 +222,7 @@ impl Bench {
         ranges.attach(handle.clone());
         let around: Arc<dyn Cluster> = Arc::new(Around(Arc::downgrade(&ranges)));
         ranges.set_cluster(Arc::downgrade(&around));
-        let created = tokio::spawn(async move { handle.create_group(first_state()).await });
+        let created = tokio::spawn(async move { handle.create_group(state).await });
         while !created.is_finished() {
             tokio::task::yield_now().await;
             pass(&mut driver);
@@ -271,6 +287,7 @@ impl Bench {
             lock_owner: Bytes::new(),
             who: None,
             may_decline: false,
+            admit_until: 0,
         })
     }
 
@@ -304,7 +321,12 @@ fn pass(driver: &mut Driver) {
 }
 
 fn meta(id: u128, anchor: &str, start: Timestamp) -> pb::TxnMeta {
-    pb::TxnMeta { txn_id: TxnId(id).to_bytes(), anchor: key(anchor), commit_start: start.0 }
+    pb::TxnMeta {
+        txn_id: TxnId(id).to_bytes(),
+        anchor: key(anchor),
+        commit_start: start.0,
+        epoch: None,
+    }
 }
 
 fn put(name: &str, read_at: Timestamp) -> pb::Write {
@@ -322,7 +344,7 @@ fn kind(answer: Answer) -> Kind {
 /// L1: a process that slept in the middle of a read wakes up stale: what it read is thrown away.
 #[tokio::test]
 async fn a_read_is_thrown_away_if_the_lease_ended_meanwhile() {
-    let mut bench = Bench::new(None).await;
+    let mut bench = Bench::with_lapsing_lease().await;
     let commit = bench.commit(1, "a");
     bench.carry_out(commit).await;
     let answer = bench.send(bench.scan(bench.now()), CALL_TIMEOUT).await;
@@ -455,6 +477,7 @@ async fn a_sweep_finds_what_is_left_over_in_bounded_steps() {
             keys: vec![key(&name)],
             lock_owner: Bytes::new(),
             who: None,
+            admit_until: 0,
         };
         let answer = bench.carry_out(Ask::Prepare(request)).await;
         assert!(matches!(answer, Answer::Prepare(_)), "{answer:?}");
@@ -691,6 +714,7 @@ fn keys_stay_in_the_lock_table_until_the_batch_is_visible() {
         lock_owner: Bytes::new(),
         who: None,
         may_decline: false,
+        admit_until: 0,
     };
     let engine = alone.ranges.engine.clone();
     let snapshot = engine.snapshot();

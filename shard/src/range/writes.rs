@@ -75,7 +75,8 @@ impl Replica {
                      floors: &Floors,
                      view: &dyn StateView,
                      clock: &mut dyn FnMut() -> Timestamp| {
-            leader.admit_prepare(&request, floors, view, clock, admitted_at)
+            let admission = leader.admit_prepare(&request, floors, view, clock, admitted_at)?;
+            Ok(self.unless_late(admission, leader, request.admit_until))
         };
         let is_short = request.writes.len() <= SHORT_KEYS_MAX;
         self.write(epoch, (&keys, &[], is_short), &admit, deadline).await
@@ -97,7 +98,8 @@ impl Replica {
                      floors: &Floors,
                      view: &dyn StateView,
                      clock: &mut dyn FnMut() -> Timestamp| {
-            leader.admit_commit(&request, floors, view, clock)
+            let admission = leader.admit_commit(&request, floors, view, clock)?;
+            Ok(self.unless_late(admission, leader, request.admit_until))
         };
         let is_short = request.writes.len() + request.checks.len() <= SHORT_KEYS_MAX
             && request.checks.iter().all(|check| check.end.is_empty());
@@ -233,6 +235,18 @@ impl Replica {
         body: Command,
         deadline: Instant,
     ) -> Outcome {
+        self.replicate_until(epoch, keys, body, 0, deadline).await
+    }
+
+    /// Like [`Self::replicate`], for a step of a commit that has a deadline (rule E8).
+    pub(super) async fn replicate_until(
+        &self,
+        epoch: Option<pb::Epoch>,
+        keys: &[&Bytes],
+        body: Command,
+        admit_until: u64,
+        deadline: Instant,
+    ) -> Outcome {
         let mut proposed = None;
         let mut body = Some(body);
         let known = self
@@ -243,9 +257,11 @@ impl Replica {
                     return Ok(wait);
                 }
                 // Not ready: no answer of the range counts yet (rule L2).
-                if !self.leader(&mut core, term)?.serves() {
+                let leader = self.leader(&mut core, term)?;
+                if !leader.serves() {
                     return Err(errors::no_lease(self.range));
                 }
+                self.check_deadline(leader, admit_until)?;
                 if let Some(body) = body.take() {
                     proposed = Some(self.propose(&mut core, term, None, body)?);
                 }
@@ -269,7 +285,8 @@ impl Replica {
         let anchor = request.txn.as_ref().map(|txn| txn.anchor.clone()).unwrap_or_default();
         let sealed_at = self.node.clock.now().0;
         let seal = pb::SealCommand { txn: request.txn, keys: request.keys, sealed_at };
-        self.replicate(epoch, &[&anchor], Command::Seal(seal), deadline).await?;
+        self.replicate_until(epoch, &[&anchor], Command::Seal(seal), request.admit_until, deadline)
+            .await?;
         let term = self.lead()?;
         let mut core = self.core.lock();
         match self.leader(&mut core, term)? {
@@ -367,7 +384,16 @@ impl Replica {
 
     /// Replicates a command of the range itself: floors, splits, the meta range's own.
     pub(crate) async fn replicate_own(&self, body: Command, deadline: Instant) -> Outcome {
-        let term = self.lead()?;
+        self.replicate_in(self.lead()?, body, deadline).await
+    }
+
+    /// Like [`Self::replicate_own`], for a command that was decided in this term.
+    pub(crate) async fn replicate_in(
+        &self,
+        term: u64,
+        body: Command,
+        deadline: Instant,
+    ) -> Outcome {
         let waiter = {
             let mut core = self.core.lock();
             self.propose(&mut core, term, None, body)?
@@ -375,11 +401,11 @@ impl Replica {
         self.applied(waiter, deadline).await
     }
 
-    /// Whether there are records below the transaction floor: one command drops only some.
-    pub(crate) fn has_droppable_records(&self) -> bool {
+    /// Whether there are records below the transaction floor, if that rose to this timestamp.
+    pub(crate) fn has_droppable_records(&self, raised_to: Timestamp) -> bool {
         let (floor, bounds) = {
             let core = self.core.lock();
-            (floors_of(&core.state).txn_floor, span_of(&core.descriptor()))
+            (floors_of(&core.state).txn_floor.max(raised_to), span_of(&core.descriptor()))
         };
         let snapshot = self.node.engine.snapshot();
         let found = EngineView::new(&*snapshot, bounds).droppable_records(floor, 1);

@@ -11,33 +11,29 @@ use super::scenario::Outage;
 pub(super) enum Work {
     /// Needs only the leaders of its ranges.
     Rows,
-    /// Needs a leader that knows all holders (rule W9).
-    AdvisoryLocks,
-    /// Needs the consent of every gateway, or its fence (rules W6 and N5).
-    Schema,
+    /// Needs the answer of a gateway, or the end of its epoch.
+    Gateways,
+    /// Needs an advisory lock, which outlasts the epoch of its holder (rule W9).
+    HeldAdvisoryLock,
 }
 
-/// The budgets in milliseconds, by [`Work`]. They may only fall.
-///
-/// A failover is an election of up to 2 s, another after a split vote, and the wait for the old
-/// lease. A silent node also holds a call for 3 s. After a failover, advisory locks wait 18 s for
-/// their holders. A fence takes 20 s from the moment at which a gateway counts as silent.
+/// The budgets in milliseconds, by [`Work`]. They may only fall. The decision record on liveness
+/// epochs has the sums.
 fn table(outage: Outage) -> [u64; 3] {
     match outage {
-        Outage::Stop | Outage::Restart => [200, 200, 1_000],
-        Outage::Decommission => [300, 300, 1_000],
-        Outage::Kill => [5_000, 24_000, 26_000],
-        Outage::Vanish | Outage::Pause => [6_000, 25_000, 29_000],
-        // No bound: the gateway removes each mark of its fence, and still cannot be asked.
-        Outage::Deaf => [6_000, 25_000, u64::MAX],
-        Outage::BrokenLink | Outage::OneWayLink => [6_000, 25_000, 29_000],
-        Outage::ClockJump | Outage::WrongClock => [6_000, 25_000, 29_000],
-        Outage::HungDisk => [8_000, 27_000, 35_000],
+        Outage::Stop | Outage::Restart => [200, 1_000, 1_000],
+        Outage::Decommission => [300, 1_000, 1_000],
+        Outage::Kill => [1_500, 5_000, 15_000],
+        Outage::Vanish | Outage::Pause => [2_000, 5_000, 15_000],
+        Outage::BrokenLink | Outage::OneWayLink => [2_000, 5_000, 15_000],
+        Outage::ClockJump | Outage::WrongClock => [2_000, 5_000, 15_000],
+        Outage::Deaf => [3_000, 6_000, 16_000],
+        Outage::HungDisk => [3_000, 8_000, 18_000],
     }
 }
 
 /// With two nodes out of five, an election needs every vote, and may take a round more.
-const SECOND_OUTAGE: Duration = Duration::from_secs(2);
+const SECOND_OUTAGE: Duration = Duration::from_secs(1);
 
 fn are_planned(outages: &[Outage]) -> bool {
     let planned = [Outage::Stop, Outage::Restart, Outage::Decommission];

@@ -55,6 +55,8 @@ pub struct Habits {
     pub limits: Limits,
     /// The node holds the cluster at this format until it first restarts.
     pub format_max: Option<u32>,
+    /// The hold outlasts all restarts.
+    pub keeps_format: bool,
 }
 
 /// One incarnation of a node, from its start to its crash.
@@ -505,6 +507,7 @@ mod tests {
             copies: 3,
             has_locality: false,
             format_max: None,
+            keeps_format: false,
             limits: Limits::default(),
             fills_up: false,
             flush_per_mille: 0,

@@ -10,7 +10,7 @@ use quorate_proto::pb::{self, range_request, range_response};
 use quorate_shard::disk::{RESERVE_BYTES_MIN, SetSpace};
 use quorate_shard::incarnations;
 use quorate_shard::range::META_RANGE;
-use quorate_txn::config::ADVISORY_LOCK_LIFETIME;
+use quorate_txn::before_epochs::ADVISORY_LOCK_LIFETIME;
 use quorate_txn::keys::has_advisory_keys;
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -200,7 +200,7 @@ impl Faults {
             let mut led = up.node.ranges().led().into_iter().map(|replica| replica.descriptor());
             led.any(|range| has_advisory_keys(&range.start, &range.end))
         };
-        let holds = |up: &Up| !up.gateway.kv().report_advisory_locks().is_empty();
+        let holds = |up: &Up| up.gateway.kv().holds_advisory_locks();
         let is_holder =
             |m: &&Arc<Machine>| m.up().is_some_and(|up| holds(&up) && !leads_locks(&up));
         let Some(holder) = self.machines.iter().find(is_holder) else { return };

@@ -4,14 +4,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_proto::{MIXED_FORMAT_MIN, NEWEST_FORMAT};
+use quorate_proto::{Feature, MIXED_FORMAT_MIN, NEWEST_FORMAT};
 
 use super::machine::Machine;
 use super::run::until;
 use super::runtime;
+use super::scenario::Scenario;
 
-/// The format that is held. It is the oldest that serves.
-pub(super) const HELD: u32 = MIXED_FORMAT_MIN;
+/// The format that is held at first: the oldest that serves, or the last one without epochs.
+pub(super) fn held(scenario: &Scenario) -> Option<u32> {
+    match scenario.is_before_epochs {
+        true => Some(Feature::Epochs.format() - 1),
+        false => scenario.raises_format.then_some(MIXED_FORMAT_MIN),
+    }
+}
 
 /// Restarts one node after the other within this time, unless it has crashed before.
 pub(super) async fn release_holds(machines: Vec<Arc<Machine>>, within: Duration) {

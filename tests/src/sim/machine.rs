@@ -237,7 +237,8 @@ impl Machine {
     /// From the start of a node to its crash.
     async fn live(&self, life: &Arc<Life>, how: Start) {
         self.trace.event(format_args!("m{} starts", self.number));
-        let format_max = self.habits.format_max.filter(|_| how != Start::Restart);
+        let holds_format = self.habits.keeps_format || how != Start::Restart;
+        let format_max = self.habits.format_max.filter(|_| holds_format);
         let opening = Node::open(NodeConfig { format_max, ..self.config(life, how) });
         let node = match runtime::unless(life.over.cancelled(), opening).await {
             None => return,

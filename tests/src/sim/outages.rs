@@ -9,7 +9,6 @@ use rand::seq::SliceRandom as _;
 use tokio_util::sync::CancellationToken;
 
 use super::budgets::{self, Work};
-use super::client::Client;
 use super::faults::Faults;
 use super::machine::Machine;
 use super::probes::{self, Probes};
@@ -47,14 +46,24 @@ pub(super) async fn run(faults: &mut Faults, of: &Outages, lasts: Duration) -> R
         false => spare.lose(),
     }
     gather_leaders(&machines, leader).await?;
-    let probes = Probes::start(&observer, &mut faults.rng).await?;
+    let mut probes = Probes::start(&observer, &mut faults.rng).await?;
     runtime::pause(Duration::from_millis(faults.rng.random_range(LEAD_IN_MS))).await;
+
+    let victim = machines[VICTIMS[0]].up().ok_or("a node is gone")?;
+    let holder = match ends_epoch(outages[0]) {
+        true => Some(probes::hold_locks(&victim).await?),
+        false => None,
+    };
+    drop(victim);
 
     faults.trace.figure(format_args!("{outages:?} while m{} leads", machines[leader].number));
     let victims = Vec::from_iter(VICTIMS.iter().map(|at| &machines[*at]).zip(outages.clone()));
     let healed = CancellationToken::new();
     for (victim, outage) in &victims {
         strike(faults, victim, *outage, &healed).await?;
+    }
+    if holder.is_some() {
+        probes.take_held_locks(&observer)?;
     }
     runtime::pause(lasts).await;
     let stalls = probes.finish().await;
@@ -64,6 +73,7 @@ pub(super) async fn run(faults: &mut Faults, of: &Outages, lasts: Duration) -> R
         check_victim(victim, *outage).await?;
     }
 
+    drop(holder);
     healed.cancel();
     for (victim, outage) in victims {
         victim.keep_down(false);
@@ -73,6 +83,12 @@ pub(super) async fn run(faults: &mut Faults, of: &Outages, lasts: Duration) -> R
         }
     }
     Ok(())
+}
+
+/// Whether the node fails at once, and its sessions lose their locks.
+fn ends_epoch(outage: Outage) -> bool {
+    use Outage::{Deaf, HungDisk, Kill, Pause, Vanish};
+    matches!(outage, Kill | Vanish | Pause | Deaf | HungDisk)
 }
 
 /// The outages, and the index of the machine that leads all ranges.
@@ -91,9 +107,7 @@ fn draw(faults: &mut Faults, of: &Outages) -> (Vec<Outage>, usize) {
 }
 
 async fn command(machine: &Machine, sql: &str) -> Result<(), String> {
-    let up = machine.up().ok_or("a node is gone")?;
-    let mut client = Client::connect(&up).map_err(|why| why.to_string())?;
-    Box::pin(client.query(sql)).await.map(drop).map_err(|why| format!("{sql}: {why}"))
+    probes::session(&machine.up().ok_or("a node is gone")?, &[sql]).await.map(drop)
 }
 
 /// Moves all leaderships to the machine with this index.
@@ -180,8 +194,8 @@ async fn check_victim(victim: &Machine, outage: Outage) -> Result<(), String> {
     if !matches!(outage, Outage::ClockJump | Outage::Restart) {
         return Ok(());
     }
-    // The node may have been fenced off.
-    let budget = budgets::of(&[Outage::Kill], Work::Schema);
+    // The node may need a new epoch.
+    let budget = budgets::of(&[Outage::Kill], Work::Gateways);
     let served = runtime::within(budget, Box::pin(probes::write_at(victim))).await;
     served.ok_or_else(|| format!("m{} takes no write after {outage:?}", victim.number))
 }

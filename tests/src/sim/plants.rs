@@ -83,6 +83,12 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Transfers], &[CutOff]),
         ),
         plant(
+            "epoch-outlives-promise",
+            "E1",
+            &[Bug::EpochTooLong],
+            Scenario::of_outages(&[Outage::Pause]),
+        ),
+        plant(
             "locks-not-rebuilt",
             "L2",
             &[Bug::LocksNotRebuilt],
@@ -98,7 +104,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             "quiet-lease-unheard",
             "L6, L2",
             &[Bug::QuietLeaseUnheard, Bug::LeaderWithoutWait],
-            Scenario::new(&[], &[CutOff]),
+            Scenario::new(&[], &[CutOff]).before_epochs(),
         ),
         plant(
             "thawed-unasked",
@@ -530,7 +536,7 @@ fn of_readers() -> [Plant; 2] {
 }
 
 /// The plants that jobs under an advisory lock find.
-fn of_jobs() -> [Plant; 3] {
+fn of_jobs() -> [Plant; 5] {
     use super::scenario::Fault::{PauseAndCrashLeader, Stall};
     use super::scenario::Workload::Jobs;
     let jobs =
@@ -540,23 +546,51 @@ fn of_jobs() -> [Plant; 3] {
             "stale-locks-claimed",
             "W8",
             &[Bug::StaleLocksClaimed],
+            jobs(true, PauseAndCrashLeader).before_epochs(),
+        ),
+        plant(
+            "advisory-locks-short",
+            "W9",
+            &[Bug::AdvisoryLocksShort],
+            jobs(false, Stall).before_epochs(),
+        ),
+        plant(
+            "claims-unawaited",
+            "W9",
+            &[Bug::ClaimsUnawaited],
+            jobs(false, Stall).before_epochs(),
+        ),
+        plant("advisory-grace-skipped", "W9", &[Bug::AdvisoryGraceSkipped], jobs(false, Stall)),
+        plant(
+            "advisory-row-unchecked",
+            "W7, W8",
+            &[Bug::AdvisoryRowUnchecked],
             jobs(true, PauseAndCrashLeader),
         ),
-        plant("advisory-locks-short", "W9", &[Bug::AdvisoryLocksShort], jobs(false, Stall)),
-        plant("claims-unawaited", "W9", &[Bug::ClaimsUnawaited], jobs(false, Stall)),
     ]
 }
 
 /// The plants that let local trouble spread.
-fn of_local_trouble() -> [Plant; 5] {
+fn of_local_trouble() -> [Plant; 6] {
     use super::scenario::Fault::{LargeRow, MissedFence};
     // A safe point would refuse the late commit as well.
     let keeping = Storage { gc_window_ms: Some(600_000), ..Storage::default() };
     let once = |fault| Scenario::new(&[], &[fault]).lasting(2).stored(keeping);
     [
         plant("effects-unweighed", "S10", &[Bug::EffectsUnweighed], Scenario::of_hoards()),
-        plant("missed-fences-forgotten", "N9", &[Bug::MissedFencesForgotten], once(MissedFence)),
-        plant("heartbeats-queued", "L9", &[Bug::HeartbeatsQueued], once(LargeRow)),
+        plant(
+            "missed-fences-forgotten",
+            "N9",
+            &[Bug::MissedFencesForgotten],
+            once(MissedFence).before_epochs(),
+        ),
+        plant("heartbeats-queued", "L9", &[Bug::HeartbeatsQueued], once(LargeRow).before_epochs()),
+        plant(
+            "dead-locks-kept",
+            "E10",
+            &[Bug::DeadLocksKept],
+            Scenario::of_outages(&[Outage::Kill]),
+        ),
         plant(
             "calls-unrelayed",
             "L10",

@@ -17,15 +17,15 @@ use super::machine::{Machine, Up};
 use super::{runtime, system};
 
 /// A client gives up after this time, which is longer than any budget.
-pub(super) const PATIENCE: Duration = Duration::from_secs(45);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause before failed work is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// In place of a statement: the client idles for [`IDLE_TIME`], which does not count as a stall.
 const IDLE: &str = "";
-/// Longer than row locks last without keepalives.
+/// Longer than an epoch lasts without a renewal.
 const IDLE_TIME: Duration = Duration::from_secs(4);
 
-const TABLES: [&str; 11] = [
+const TABLES: [&str; 12] = [
     "CREATE TABLE probed (k int PRIMARY KEY, v int)",
     "INSERT INTO probed SELECT k, 0 FROM generate_series(1, 20) k",
     "CREATE TABLE spread (k int PRIMARY KEY, v int)",
@@ -35,6 +35,7 @@ const TABLES: [&str; 11] = [
     "CREATE TABLE altered (k int PRIMARY KEY)",
     "CREATE TABLE truncated (k int PRIMARY KEY)",
     "CREATE TABLE locked (k int PRIMARY KEY)",
+    "CREATE TABLE held (k int PRIMARY KEY)",
     "CREATE TABLE copied (k int PRIMARY KEY, v int) WITH (reference = true)",
     "INSERT INTO copied VALUES (1, 0)",
 ];
@@ -95,18 +96,43 @@ static PROBES: [Probe; 18] = [
     ),
     probe(
         "advisory lock",
-        Work::AdvisoryLocks,
+        Work::Rows,
         400,
         &["SELECT pg_advisory_lock($n)", "SELECT pg_advisory_unlock($n)"],
     ),
-    probe("create and drop", Work::Schema, 3_000, &["CREATE TABLE t$n (k int)", "DROP TABLE t$n"]),
-    probe("add column", Work::Schema, 2_000, &["ALTER TABLE altered ADD COLUMN c$n int"]),
-    probe("read beside it", Work::Schema, 400, &["SELECT k FROM altered WHERE k = 1"]),
-    probe("truncate", Work::Schema, 3_000, &["TRUNCATE truncated"]),
-    probe("lock table", Work::Schema, 800, &["BEGIN", "LOCK locked IN EXCLUSIVE MODE", "COMMIT"]),
-    probe("temporary", Work::Schema, 3_000, &["CREATE TEMP TABLE t$n (k int)", "DROP TABLE t$n"]),
-    probe("reference table", Work::Schema, 4_000, &["UPDATE copied SET v = $n WHERE k = 1"]),
-    probe("activity", Work::Schema, 3_000, &["SELECT count(*) FROM pg_stat_activity"]),
+    probe(
+        "create and drop",
+        Work::Gateways,
+        3_000,
+        &["CREATE TABLE t$n (k int)", "DROP TABLE t$n"],
+    ),
+    probe("add column", Work::Gateways, 2_000, &["ALTER TABLE altered ADD COLUMN c$n int"]),
+    probe("read beside it", Work::Gateways, 400, &["SELECT k FROM altered WHERE k = 1"]),
+    probe("truncate", Work::Gateways, 3_000, &["TRUNCATE truncated"]),
+    probe("lock table", Work::Gateways, 800, &["BEGIN", "LOCK locked IN EXCLUSIVE MODE", "COMMIT"]),
+    probe("temporary", Work::Gateways, 3_000, &["CREATE TEMP TABLE t$n (k int)", "DROP TABLE t$n"]),
+    probe("reference table", Work::Gateways, 4_000, &["UPDATE copied SET v = $n WHERE k = 1"]),
+    probe("activity", Work::Gateways, 3_000, &["SELECT count(*) FROM pg_stat_activity"]),
+];
+
+/// The locks that a session holds when its node fails.
+const HOLDS: [&str; 4] = [
+    "SELECT pg_advisory_lock(0)",
+    "BEGIN",
+    "LOCK held IN EXCLUSIVE MODE",
+    "UPDATE probed SET v = 1 WHERE k = 5",
+];
+
+/// The work that needs those locks.
+static TAKERS: [Probe; 3] = [
+    probe("held row", Work::Gateways, 0, &["UPDATE probed SET v = 2 WHERE k = 5"]),
+    probe("held table", Work::Gateways, 0, &["INSERT INTO held VALUES ($n)"]),
+    probe(
+        "held advisory lock",
+        Work::HeldAdvisoryLock,
+        0,
+        &["SELECT pg_advisory_lock(0)", "SELECT pg_advisory_unlock(0)"],
+    ),
 ];
 
 /// The session of a probe.
@@ -121,6 +147,22 @@ struct Prober {
 }
 
 impl Prober {
+    fn new(
+        probe: &'static Probe,
+        number: u64,
+        up: &Up,
+        numbers: &Arc<AtomicU64>,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            probe,
+            number,
+            client: Client::connect(up).map_err(|why| why.to_string())?,
+            numbers: numbers.clone(),
+            idled: Duration::ZERO,
+            errors: BTreeSet::new(),
+        })
+    }
+
     async fn attempt(&mut self) -> Result<(), Failed> {
         let fresh = self.numbers.fetch_add(1, Ordering::Relaxed).to_string();
         for sql in self.probe.script {
@@ -176,11 +218,7 @@ pub(super) struct Probes {
 impl Probes {
     /// Creates their tables.
     pub(super) async fn open(up: &Up) -> Result<(), String> {
-        let mut client = Client::connect(up).map_err(|why| why.to_string())?;
-        for sql in TABLES {
-            client.query(sql).await.map_err(|why| format!("{sql}: {why}"))?;
-        }
-        Ok(())
+        session(up, &TABLES).await.map(drop)
     }
 
     /// Starts the clients. The first round of each is not measured.
@@ -189,14 +227,7 @@ impl Probes {
         let mut probers = Vec::new();
         for probe in &PROBES {
             for number in 0..probe.clients {
-                probers.push(Prober {
-                    probe,
-                    number,
-                    client: Client::connect(up).map_err(|why| why.to_string())?,
-                    numbers: numbers.clone(),
-                    idled: Duration::ZERO,
-                    errors: BTreeSet::new(),
-                });
+                probers.push(Prober::new(probe, number, up, &numbers)?);
             }
         }
         for prober in probers.iter_mut().filter(|prober| !prober.probe.script.contains(&IDLE)) {
@@ -207,6 +238,18 @@ impl Probes {
         let start = |prober: Prober| runtime::spawn(prober.work(stop.clone(), rng.random()));
         let clients = probers.into_iter().map(start).collect();
         Ok(Self { clients, stop })
+    }
+
+    /// Starts one round of the work that needs the locks of [`hold_locks`].
+    pub(super) fn take_held_locks(&mut self, up: &Up) -> Result<(), String> {
+        for probe in &TAKERS {
+            let mut prober = Prober::new(probe, 0, up, &Arc::default())?;
+            self.clients.push(runtime::spawn(async move {
+                let longest = prober.round().await;
+                Stall { name: probe.name, work: probe.work, longest, errors: prober.errors }
+            }));
+        }
+        Ok(())
     }
 
     /// Lets each client complete its round, or do a last one. Returns a stall for each probe.
@@ -225,6 +268,20 @@ impl Probes {
         }
         stalls
     }
+}
+
+/// A session that has run these statements.
+pub(super) async fn session(up: &Up, statements: &[&str]) -> Result<Client, String> {
+    let mut client = Client::connect(up).map_err(|why| why.to_string())?;
+    for sql in statements {
+        Box::pin(client.query(sql)).await.map_err(|why| format!("{sql}: {why}"))?;
+    }
+    Ok(client)
+}
+
+/// A session with an advisory lock, a table lock and a row lock.
+pub(super) async fn hold_locks(up: &Up) -> Result<Client, String> {
+    session(up, &HOLDS).await
 }
 
 /// Returns when a write through this machine has succeeded.
@@ -248,10 +305,8 @@ mod tests {
     #[test]
     fn a_client_that_gives_up_is_over_every_budget() {
         for (outage, _) in Outage::NAMED {
-            for probe in &PROBES {
-                let is_bounded = budgets::of(&[outage, outage], probe.work) < PATIENCE;
-                let is_known_gap = outage == Outage::Deaf && probe.work == Work::Schema;
-                assert_eq!(is_bounded, !is_known_gap, "{outage:?}");
+            for probe in PROBES.iter().chain(&TAKERS) {
+                assert!(budgets::of(&[outage, outage], probe.work) < PATIENCE, "{outage:?}");
             }
         }
     }

@@ -178,7 +178,8 @@ fn machines(setup: &Setup, dir: &Path, net: &Arc<Net>, trace: &Arc<Trace>) -> Ve
             copies: scenario.copies(),
             has_locality: scenario.round_trip_ms.is_some(),
             limits: if scenario.has_tiny_limits { TINY_LIMITS } else { Limits::default() },
-            format_max: scenario.raises_format.then_some(formats::HELD),
+            format_max: formats::held(scenario),
+            keeps_format: scenario.is_before_epochs,
             forgets_sync_per_mille: if Bug::SyncForgotten.is_injected() { 500 } else { 0 },
         };
         Machine::new(number, rng.random(), habits, clock, dir, net, trace)

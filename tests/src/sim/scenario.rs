@@ -255,6 +255,8 @@ pub struct Scenario {
     pub has_tiny_limits: bool,
     /// The nodes hold an older format until they restart.
     pub raises_format: bool,
+    /// The nodes hold the last format without epochs throughout.
+    pub is_before_epochs: bool,
     /// The isolation level of the lists and of the moves, if the seed does not draw it.
     pub level: Option<Isolation>,
     /// The storage settings.
@@ -280,6 +282,7 @@ impl Scenario {
             is_healthy: false,
             has_tiny_limits: false,
             raises_format: false,
+            is_before_epochs: false,
             level: None,
             storage: Storage::default(),
         }
@@ -395,6 +398,25 @@ impl Scenario {
         Self { has_tiny_limits: true, ..self }
     }
 
+    /// The same scenario in a cluster that has no epochs yet.
+    pub fn before_epochs(self) -> Self {
+        Self { is_before_epochs: true, ..self }
+    }
+
+    /// The same scenario while the format rises, and the nodes switch to epochs.
+    pub fn while_upgrading(self) -> Self {
+        Self { raises_format: true, ..self }
+    }
+
+    /// From seed 121 on, takes turns between the newest format, the rise, and the time before it.
+    fn in_any_format(self, seed: u64) -> Self {
+        match seed / 20 % 4 {
+            1 if seed > 120 => self.while_upgrading(),
+            2 if seed > 120 => self.before_epochs(),
+            _ => self,
+        }
+    }
+
     /// The same scenario with these storage settings.
     pub fn stored(self, storage: Storage) -> Self {
         Self { storage, ..self }
@@ -425,13 +447,14 @@ impl Scenario {
             return Self::of_regions([60, 150][(seed / 20 % 2) as usize]);
         }
         if seed > 120 && seed % 20 == 13 {
-            return Self::of_jobs();
+            return Self::of_jobs().in_any_format(seed);
         }
         if seed > 120 && seed % 40 == 15 {
             return Self::of_hoards();
         }
         if seed % 20 == 8 {
-            return Self { has_tiny_limits: seed % 3 == 1, ..Self::of_moves().lasting(30) };
+            let moves = Self::of_moves().lasting(30).in_any_format(seed);
+            return Self { has_tiny_limits: seed % 3 == 1, ..moves };
         }
         let is_healthy = seed % 40 == 30;
         let has_tenants = matches!(seed % 20, 12 | 17);
@@ -479,7 +502,8 @@ impl Scenario {
             has_successor: seed % 12 == 9,
             is_healthy,
             has_tiny_limits: seed % 3 == 2,
-            raises_format: seed % 20 == 7,
+            raises_format: seed % 20 == 7 || seed > 120 && seed % 40 == 6,
+            is_before_epochs: seed > 120 && matches!(seed % 40, 11 | 26),
             ..Self::new(&workloads, &[])
         }
     }

@@ -43,7 +43,12 @@ fn definition() -> Definition {
 async fn take_over(up: &Up, claim: u64) -> SqlResult<Progress> {
     let take = |stored: &mut Option<Subscription>| {
         let stored = stored.get_or_insert_with(|| Subscription::new(definition()));
-        stored.hand_over(Some(Worker { claim, node: 0, seen_at: up.gateway.kv().clock().now() }));
+        stored.hand_over(Some(Worker {
+            claim,
+            node: 0,
+            epoch: 0,
+            seen_at: up.gateway.kv().clock().now(),
+        }));
         Ok(stored.progress)
     };
     up.gateway.subscriptions.change((ObjectId(0), "simulated"), take).await

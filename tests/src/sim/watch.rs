@@ -11,7 +11,9 @@ use quorate_txn::keys::Pretty;
 
 use super::checks::one_leaseholder::Holder;
 use super::checks::tolerance_is_kept::Changes;
-use super::checks::{hlc_monotonic, one_leaseholder, ranges_tile_the_keyspace, replicas_agree};
+use super::checks::{
+    epochs_end_last, hlc_monotonic, one_leaseholder, ranges_tile_the_keyspace, replicas_agree,
+};
 use super::machine::Machine;
 use super::system;
 use super::trace::Trace;
@@ -34,10 +36,12 @@ pub struct Findings {
 /// Inspects the machines while all tasks are idle.
 pub fn look(machines: &[Arc<Machine>], copies: usize, trace: &Trace, findings: &mut Findings) {
     let mut holders = Vec::new();
+    let mut epochs = Vec::new();
     // Of each range the newest descriptor that any replica has applied.
     let mut newest: BTreeMap<u64, pb::RangeDescriptor> = BTreeMap::new();
     for machine in machines {
         let Some(up) = machine.up() else { continue };
+        epochs.push(up.node.epochs().clone());
         let reading = up.node.clock().last();
         // Above its bound it serves nothing (rule T3), and another incarnation may begin below.
         let served = reading.min(up.node.ranges().clock_bound());
@@ -58,7 +62,7 @@ pub fn look(machines: &[Arc<Machine>], copies: usize, trace: &Trace, findings: &
             }
         }
     }
-    if let Err(why) = one_leaseholder::check(&holders) {
+    if let Err(why) = one_leaseholder::check(&holders).and(epochs_end_last::check(&epochs)) {
         trace.violation(why);
     }
     let standing = without_ended(newest.into_values().collect());

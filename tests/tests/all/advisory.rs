@@ -109,7 +109,7 @@ async fn a_lock_outlives_the_node_that_keeps_it() {
         let other = bank::connect(&cluster.url(at[1])).await.expect("it answers");
         holder.batch_execute("SELECT pg_advisory_lock(1)").await.expect("it is free");
         cluster.kill(victim);
-        // A new leader grants no locks until the holders have had time to register theirs.
+        // The new leader has no queue, but the grant is stored.
         other.batch_execute("SELECT pg_advisory_lock(2)").await.expect("it is free in the end");
         assert!(!ask(&other, "SELECT pg_try_advisory_lock(1)").await, "victim {victim}");
         assert!(ask(&holder, "SELECT pg_advisory_unlock(1)").await);

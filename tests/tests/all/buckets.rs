@@ -115,7 +115,6 @@ async fn writers_go_on_if_a_gateway_dies_while_it_holds_a_group() {
     }
     cluster.kill(2);
 
-    // Other abandoned work is left alone for two minutes.
     let write = "UPDATE orders SET total = total WHERE id = 1";
     wait_until_async("a write commits", PATIENCE * 3 / 4, async || {
         writer.batch_execute(write).await.is_ok()
@@ -123,6 +122,28 @@ async fn writers_go_on_if_a_gateway_dies_while_it_holds_a_group() {
     .await;
     assert_eq!(text(&writer, OPTIONS).await.lines().count(), 1);
     assert_eq!(text(&writer, ROWS).await, rows);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rewrite_is_rolled_back_when_its_gateway_dies() {
+    let _permit = permit::light().await;
+    let mut cluster = Cluster::three().await;
+    let admin = bank::connect(&cluster.url(2)).await.expect("it answers");
+    let writer = bank::connect(&cluster.url(0)).await.expect("it answers");
+    text(&admin, "CREATE TABLE t (k int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)").await;
+    let rewrite = "ALTER TABLE t ALTER v TYPE text USING pg_sleep(3600)::text";
+    let running = "SELECT count(*) FROM (SHOW JOBS) j WHERE description LIKE 'ALTER TABLE %'";
+    let has_begun = async || text(&writer, running).await == "1";
+    tokio::select! {
+        ended = admin.batch_execute(rewrite) => panic!("{ended:?}"),
+        () = wait_until_async("the rewrite runs", PATIENCE, has_begun) => {}
+    }
+    cluster.kill(2);
+    wait_until_async("a write commits", PATIENCE * 3 / 4, async || {
+        writer.batch_execute("UPDATE t SET v = v + 1 WHERE v = 1").await.is_ok()
+    })
+    .await;
+    assert_eq!(text(&writer, "TABLE t").await, "1|2");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

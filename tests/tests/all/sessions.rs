@@ -6,9 +6,10 @@ use quorate_proto::{NEWEST_FORMAT, pb};
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::{Cluster, Options, ask};
 use quorate_tests::permit;
+use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
 
-use crate::groups::{refusal, text};
+use crate::groups::{PATIENCE, refusal, text};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_ends_with_its_temporary_schema() {
@@ -260,13 +261,16 @@ async fn no_report_leaves_out_a_running_node_unasked() {
         text(&loader, "SELECT setval('cached', 500)").await;
         text(&loader, &seen).await
     };
-    let (refused, partial, _, after_setval) = tokio::join!(
-        refusal(&canceller, &cancel),
-        text(&operator, &partial),
-        text(&watcher, "SHOW LOCKS"),
-        after_setval
-    );
-    assert_eq!(refused, "57P03", "a node that is down may resume, until it is fenced off");
+    // A node that is down may resume, so a signal does without it only once its epoch has ended.
+    let signal = async {
+        assert_eq!(text(&canceller, &cancel).await, "f");
+        let report = pb::node_request::Body::Report(pb::ReportRequest::default());
+        let answer = ask(cluster.rpc_addr(0), report).await;
+        let Ok(pb::node_response::Body::Report(report)) = answer else { panic!("{answer:?}") };
+        assert!(report.epochs.iter().any(|row| row.node_id == 3 && row.live().is_none()));
+    };
+    let ((), partial, _, after_setval) =
+        tokio::join!(signal, text(&operator, &partial), text(&watcher, "SHOW LOCKS"), after_setval);
     assert_eq!([partial, after_setval], ["0", "0"]);
     text(&loader, "TABLE pg_locks").await;
     // Nor does each of them wait a second for it.
@@ -274,7 +278,13 @@ async fn no_report_leaves_out_a_running_node_unasked() {
     let each = "SELECT count(pg_blocking_pids(n)) FROM generate_series(1, 32) n";
     assert_eq!(text(&loader, each).await, "32");
 
-    // Without a majority, no fence is known.
+    // Without a majority, no fence is known. A node whose process has ended needs none.
+    let second = text(&connect(1).await, "SELECT pg_backend_pid()").await;
+    cluster.freeze(1);
+    assert_eq!(refusal(&canceller, &format!("SELECT pg_cancel_backend({second})")).await, "57P03");
+    cluster.thaw(1);
+    let writes = async || watcher.batch_execute("INSERT INTO one VALUES (2)").await.is_ok();
+    wait_until_async("the majority is back", PATIENCE, writes).await;
     cluster.kill(1);
     cluster.kill(2);
     assert_eq!(text(&watcher, &seen).await, "0");

@@ -10,9 +10,10 @@ use crate::{Allowed, Finding, Source};
 pub const RULES_PATH: &str = "docs/protocol.md";
 
 /// Letters of the rules that are built, with the first and the last number of each.
-const RULES: [(char, usize, usize); 20] = [
+const RULES: [(char, usize, usize); 21] = [
     ('T', 1, 5),
     ('L', 1, 10),
+    ('E', 1, 10),
     ('P', 1, 20),
     ('W', 1, 10),
     ('D', 1, 10),

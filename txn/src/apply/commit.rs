@@ -134,6 +134,7 @@ pub(super) fn apply_with(
             state: RecordState::Committed { ts, keys: Vec::new(), one_range: true },
             commit_start: txn.commit_start,
             receipt: receipt_in(&command.writes),
+            coordinator: quorate_proto::NodeEpoch::NONE,
         },
     });
     Ok(Applied { mutations, ..answer(Verdict::Committed(ts)) })

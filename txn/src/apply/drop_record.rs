@@ -21,17 +21,14 @@ pub fn apply(
     };
     let done = Applied::answer(pb::range_response::Body::DropRecord(pb::DropRecordResponse {}));
     let key = command.anchor.clone();
-    let Some(Record { state, commit_start, receipt }) = view.record(&key, id)? else {
+    let Some(Record { state, commit_start, receipt, .. }) = view.record(&key, id)? else {
         return Ok(done);
     };
     let RecordState::Committed { ts, one_range: false, .. } = state else {
         return Ok(done);
     };
-    let record = Record {
-        state: RecordState::Committed { ts, keys: Vec::new(), one_range: true },
-        commit_start,
-        receipt,
-    };
+    let state = RecordState::Committed { ts, keys: Vec::new(), one_range: true };
+    let record = Record { receipt, ..Record::new(state, commit_start) };
     let mutation = if record.droppable_below(floors.txn_floor) {
         Mutation::RemoveRecord { key, id }
     } else {

@@ -381,6 +381,7 @@ pub fn apply(
         | Body::KeepApart(_)
         | Body::ClearSpan(_)
         | Body::Ingest(_)
+        | Body::Epoch(_)
         | Body::SetCluster(_) => return Err(ApplyError::NotTxn),
     };
     assert!(

@@ -65,7 +65,12 @@ fn new_record(command: &pb::PrepareCommand, txn: &TxnMeta) -> Option<Record> {
         Ok(pb::RecordKind::Preparing) => RecordState::Preparing { keys },
         Ok(pb::RecordKind::NoRecord) | Err(_) => return None,
     };
-    Some(Record { state, commit_start: txn.commit_start, receipt: receipt_in(&command.writes) })
+    Some(Record {
+        state,
+        commit_start: txn.commit_start,
+        receipt: receipt_in(&command.writes),
+        coordinator: txn.epoch,
+    })
 }
 
 /// Applies a prepare.

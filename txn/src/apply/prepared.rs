@@ -28,7 +28,7 @@ pub fn store_row_locks(command: &pb::StoreRowLocksRequest, floors: &Floors) -> A
     let store = |lock: &pb::StoredRowLock| {
         let mode = Mode::from_pb(lock.mode());
         let state = RecordState::RowLock { anchor: txn.anchor.clone(), mode };
-        let record = Record::new(state, txn.commit_start);
+        let record = Record { coordinator: txn.epoch, ..Record::new(state, txn.commit_start) };
         Mutation::PutRecord { key: lock.key.clone(), id: txn.id, record }
     };
     let answer = Answer::StoreRowLocks(pb::StoreRowLocksResponse {});

@@ -21,7 +21,7 @@ pub fn apply(command: &pb::SealCommand, view: &dyn StateView) -> Result<Applied,
             let record = Record {
                 state: RecordState::Preparing { keys: command.keys.clone() },
                 commit_start: record.commit_start.max(Timestamp(command.sealed_at)),
-                receipt: record.receipt,
+                ..record
             };
             let mutations = vec![Mutation::PutRecord { key: txn.anchor, id: txn.id, record }];
             Applied { mutations, ..sealed }

@@ -120,7 +120,7 @@ pub(crate) fn meta(args: &Args) -> Result<(String, TxnMeta), Box<dyn Error>> {
     let name = args.pos.first().ok_or("a transaction has a name")?.clone();
     let id = TxnId(name.trim_start_matches('t').parse()?);
     let anchor = args.keys("anchor").pop().ok_or("a transaction has an anchor")?;
-    Ok((name, TxnMeta { id, anchor, commit_start: args.ts("start")? }))
+    Ok((name, TxnMeta { id, anchor, commit_start: args.ts("start")?, epoch: Default::default() }))
 }
 
 /// One line for an answer.
@@ -287,7 +287,10 @@ fn commit(id: u128, ts: u64, writes: Vec<pb::LoggedWrite>) -> pb::command::Body 
     let anchor = writes[0].key.clone();
     let start = Timestamp(ts << 32);
     pb::command::Body::Commit(pb::CommitCommand {
-        txn: Some(TxnMeta { id: TxnId(id), anchor, commit_start: start }.to_pb()),
+        txn: Some(
+            TxnMeta { id: TxnId(id), anchor, commit_start: start, epoch: Default::default() }
+                .to_pb(),
+        ),
         writes,
         checks: Vec::new(),
         commit_ts: ts << 32,
@@ -327,7 +330,12 @@ fn a_version_below_the_newest_event_stops_the_node() {
 
 #[test]
 fn a_close_below_the_floor_says_that_it_proves_no_abort() {
-    let txn = TxnMeta { id: TxnId(1), anchor: "a".into(), commit_start: Timestamp(5) };
+    let txn = TxnMeta {
+        id: TxnId(1),
+        anchor: "a".into(),
+        commit_start: Timestamp(5),
+        epoch: Default::default(),
+    };
     let command = pb::CloseCommand { txn: Some(txn.to_pb()), key: txn.anchor, record: true };
     for (floor, is_unrecorded) in [(5, false), (6, true)] {
         let floors = super::Floors { txn_floor: Timestamp(floor), ..Default::default() };

@@ -50,7 +50,7 @@ fn commit(
         )));
     }
     let state = RecordState::Committed { ts, keys, one_range: false };
-    let record = Record { state, commit_start: txn.commit_start, receipt };
+    let record = Record { receipt, ..Record::new(state, txn.commit_start) };
     Ok(write(txn, record, Verdict::Committed(ts)))
 }
 

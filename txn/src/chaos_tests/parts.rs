@@ -77,7 +77,7 @@ impl World {
         let at = self.range_of(&txn.anchor);
         let Range { view, leader, .. } = &mut self.ranges[at];
         let record = view.records.get(&(txn.anchor.clone(), txn.id));
-        let mut answer = leader.lookup(&txn, record, self.now).ok()?;
+        let mut answer = leader.lookup(&txn, record, self.now, |_| false).ok()?;
         leader.push((&txn, record), read_ts, &mut answer);
         answer.is_pushed.then(|| txn.id.to_bytes())
     }

@@ -176,7 +176,7 @@ pub(super) fn a_late_check_meets_a_prepared_commit() {
     let mut world = World { calm: true, ..World::new(1) };
     let read_at = world.clock().0;
     let plan = |id, key: &'static str, searched: &'static str, commit_start| Plan {
-        txn: TxnMeta { id: TxnId(id), anchor: key.into(), commit_start },
+        txn: TxnMeta { id: TxnId(id), anchor: key.into(), commit_start, epoch: Default::default() },
         writes: vec![pb::Write {
             key: key.into(),
             value: "v".into(),

@@ -88,7 +88,7 @@ impl World {
             Body::Lookup(m) => {
                 let txn = m.txn.as_ref().and_then(TxnMeta::from_pb).expect("a look-up has one");
                 let record = view.records.get(&(txn.anchor.clone(), txn.id));
-                let answer = leader.lookup(&txn, record, self.now);
+                let answer = leader.lookup(&txn, record, self.now, |_| false);
                 return Some(answer.map_or_else(Answer::Error, Answer::Lookup));
             }
             Body::Check(m) => {

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::{AbortReason, Coordinator, Outcome, Phase, Work};
-use crate::config::{FINISH_DEADLINE, HEARTBEAT_INTERVAL, RETRY_PAUSE_MIN, SETTLE_PAUSE_MAX};
+use crate::before_epochs::HEARTBEAT_INTERVAL;
+use crate::config::{FINISH_DEADLINE, RETRY_PAUSE_MIN, SETTLE_PAUSE_MAX};
 use crate::leader::commit_hints::SEEN_THROUGH_MAX;
 use crate::state::Verdict;
 use crate::step::{Action, CallId, TimerId};
@@ -147,7 +148,7 @@ impl Coordinator {
         }
     }
 
-    /// P11: until the verdict is replicated, the coordinator must not be considered dead.
+    /// P11: until the verdict is replicated, a coordinator without an epoch must not look dead.
     pub(super) fn heartbeat(&mut self, now: Duration, out: &mut Vec<Action>) {
         let gave_up = self.answered && !self.acknowledged;
         if gave_up || matches!(self.phase, Phase::Finishing(_) | Phase::Done) {
@@ -209,7 +210,12 @@ mod tests {
         let (writes, read_at) = (keys.iter().map(write).collect(), 4);
         let check = pb::ReadCheck { start: keys[1].clone(), read_at, ..pb::ReadCheck::default() };
         let plan = Plan {
-            txn: TxnMeta { id: TxnId(1), anchor: keys[0].clone(), commit_start: Timestamp(5) },
+            txn: TxnMeta {
+                id: TxnId(1),
+                anchor: keys[0].clone(),
+                commit_start: Timestamp(5),
+                epoch: Default::default(),
+            },
             writes,
             checks: vec![check.clone()],
             lock_owner: None,

@@ -37,9 +37,8 @@ use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, TxnId, pb};
 
-use crate::config::{
-    ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, FINISH_DEADLINE, HEARTBEAT_INTERVAL, HINT_TIME,
-};
+use crate::before_epochs::{HEARTBEAT_INTERVAL, HINT_TIME};
+use crate::config::{ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, FINISH_DEADLINE};
 use crate::injected_bugs::Bug;
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, CallId, Calls, Group, Input, Repeat, TimerId, repeat_after};
@@ -256,10 +255,10 @@ impl Coordinator {
                 if Bug::AnchorMoved.is_injected() {
                     self.move_anchor(&groups);
                 }
-                out.push(Action::SetTimer {
-                    timer: TimerId::Heartbeat,
-                    at: now + HEARTBEAT_INTERVAL,
-                });
+                if self.plan.txn.epoch.is_none() {
+                    let at = now + HEARTBEAT_INTERVAL;
+                    out.push(Action::SetTimer { timer: TimerId::Heartbeat, at });
+                }
                 self.prepare_all(groups, out);
             }
             Work::Prepare(_) => {
@@ -371,7 +370,8 @@ impl Coordinator {
             // If the coordinator never learns the verdict, it must not look alive for ever.
             out.push(Action::SetTimer { timer: TimerId::GiveUp, at: now + FINISH_DEADLINE });
             self.add_and_send(Work::Verdict(Verdict::Committed(ts)), out);
-            if now < self.prepared_since + HINT_TIME {
+            // With an epoch, the driver drops the hints unless that is still valid.
+            if !self.plan.txn.epoch.is_none() || now < self.prepared_since + HINT_TIME {
                 self.hint(ts, out);
             }
         } else {

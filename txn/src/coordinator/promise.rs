@@ -22,9 +22,10 @@ use quorate_proto::pb::range_response::Body as Reply;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::{AbortReason, Outcome, may_wait};
+use crate::before_epochs::HEARTBEAT_INTERVAL;
 use crate::config::{
-    ABORT_RETRY_GRACE, FINISH_DEADLINE, HEARTBEAT_INTERVAL, LARGE_COMMIT_DEADLINE, PART_BYTES_MAX,
-    PART_KEYS_MAX, SETTLE_PAUSE_MAX,
+    ABORT_RETRY_GRACE, FINISH_DEADLINE, LARGE_COMMIT_DEADLINE, PART_BYTES_MAX, PART_KEYS_MAX,
+    SETTLE_PAUSE_MAX,
 };
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, CallId, Calls, Group, Input, TimerId, repeat_after};
@@ -168,7 +169,9 @@ impl PromiseCoordinator {
         match input {
             _ if self.phase == Phase::Done => return Vec::new(),
             Input::Start => {
-                self.set_timer(TimerId::Heartbeat, HEARTBEAT_INTERVAL);
+                if self.plan.txn.epoch.is_none() {
+                    self.set_timer(TimerId::Heartbeat, HEARTBEAT_INTERVAL);
+                }
                 self.set_timer(TimerId::Deadline, LARGE_COMMIT_DEADLINE);
                 self.queue(Work::Open);
             }
@@ -314,6 +317,7 @@ impl PromiseCoordinator {
                     keys: self.keys.clone(),
                     least_commit_ts: self.least_commit_ts.0,
                     description: self.plan.description.clone(),
+                    admit_until: 0,
                 };
                 (anchor, Request::Promise(request))
             }
@@ -390,7 +394,7 @@ impl PromiseCoordinator {
         }
     }
 
-    /// Keeps the open record alive (P11).
+    /// Keeps the open record alive without an epoch (P11).
     fn heartbeat(&mut self) {
         if self.failure.is_none() {
             let TxnMeta { id, anchor, .. } = &self.plan.txn;

@@ -80,6 +80,7 @@ impl Coordinator {
                     lock_owner: self.lock_owner(),
                     who: self.plan.who.as_deref().cloned(),
                     may_decline: true,
+                    admit_until: 0,
                 };
                 (anchor, Body::Commit(request))
             }
@@ -143,6 +144,7 @@ impl Coordinator {
             is_pushable: false,
             lock_owner: self.lock_owner(),
             who: self.plan.who.as_deref().cloned(),
+            admit_until: 0,
         }
     }
 }

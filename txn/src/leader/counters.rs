@@ -145,7 +145,10 @@ impl LeaderState {
         let id = TxnId(u128::from(clock.0) << 64 | u128::from(self.term));
         let (value, read_at) = (end.encode().into(), clock.0);
         let commit = pb::CommitRequest {
-            txn: Some(TxnMeta { id, anchor: key.clone(), commit_start: clock }.to_pb()),
+            txn: Some(
+                TxnMeta { id, anchor: key.clone(), commit_start: clock, epoch: Default::default() }
+                    .to_pb(),
+            ),
             writes: vec![pb::Write { key: key.clone(), value, read_at, ..pb::Write::default() }],
             ..pb::CommitRequest::default()
         };

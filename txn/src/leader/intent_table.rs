@@ -424,7 +424,12 @@ mod tests {
         for (key, id) in [("a", 1), ("b", 1), ("c", 2), ("d", 1), ("e", 3), ("f", 3)] {
             let ts = Timestamp(1);
             let lock = Lock {
-                txn: TxnMeta { id: TxnId(id), anchor: Bytes::from("x"), commit_start: ts },
+                txn: TxnMeta {
+                    id: TxnId(id),
+                    anchor: Bytes::from("x"),
+                    commit_start: ts,
+                    epoch: Default::default(),
+                },
                 min_commit_ts: ts,
                 local_ts: ts,
                 value: None,

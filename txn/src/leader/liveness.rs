@@ -1,12 +1,12 @@
-//! Tracks which coordinators are considered dead (rule P11), on the monotonic clock.
+//! The heartbeats of coordinators (rule P11), on the monotonic clock. One that has an epoch sends
+//! only the notice that it ingests, and is not judged here.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use quorate_proto::TxnId;
 
-use crate::config::TXN_TTL;
-use crate::injected_bugs::Bug;
+use crate::before_epochs::TXN_TTL;
 use crate::long_leases::lease;
 
 /// Entries above which old ones are thrown away. A lost entry only restarts its time.
@@ -62,7 +62,7 @@ impl CoordinatorLiveness {
         let sign =
             self.signs.entry(id).or_insert(LastSign { last_seen: began, ..LastSign::default() });
         sign.first_asked.get_or_insert(now);
-        now >= self.expires_at(id) || Bug::LivingExpired.is_injected()
+        now >= self.expires_at(id)
     }
 
     /// When the coordinator will be considered dead, as known now.

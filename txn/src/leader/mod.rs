@@ -63,7 +63,7 @@ use part_locks::PartLocks;
 use past_holders::PastHolders;
 pub use prepared::prepared_lock_bytes;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::{NodeEpoch, Timestamp, TxnId, pb};
 pub use reading::{ReadSet, ReadStart};
 use recent::RecentWriters;
 use row_locks::RowLocks;
@@ -454,7 +454,8 @@ impl LeaderState {
         Ok(())
     }
 
-    /// Answers a look-up at the anchor from its record as applied now (P11).
+    /// Answers a look-up at the anchor from its record as applied now (P11). `is_gone` says whether
+    /// a coordinator with this epoch is known to run no more.
     ///
     /// # Errors
     /// Not ready.
@@ -463,11 +464,17 @@ impl LeaderState {
         txn: &TxnMeta,
         record: Option<&Record>,
         now: Duration,
+        is_gone: impl FnOnce(NodeEpoch) -> bool,
     ) -> Result<pb::LookupResponse, pb::RangeError> {
         self.check_serves()?;
         let missing = || pb::TxnStatus { state: Some(pb::txn_status::State::Missing(true)) };
         let may_expire = record.is_none_or(|r| r.verdict().is_none() && !r.is_prepared());
-        let expired = may_expire && self.liveness.expired(txn.id, now);
+        let expired = may_expire
+            && match txn.coordinator(record) {
+                _ if Bug::LivingExpired.is_injected() => true,
+                NodeEpoch::NONE => self.liveness.expired(txn.id, now),
+                epoch => is_gone(epoch),
+            };
         let status = if expired { Record::status } else { Record::status_alone };
         let status = Some(record.map_or_else(missing, status));
         let is_ingesting = self.liveness.is_ingesting(txn.id);
@@ -495,7 +502,7 @@ impl LeaderState {
         }
     }
 
-    /// When the look-up of `id` has to be answered again because it expires.
+    /// When a coordinator without an epoch expires.
     pub fn expires_at(&self, id: TxnId) -> Duration {
         self.liveness.expires_at(id)
     }

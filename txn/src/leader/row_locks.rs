@@ -13,8 +13,10 @@
 //! * An owner's requests are numbered; giving up takes back what was asked for before it, never
 //!   what was asked for later: it may have been on its way for long.
 //! * An owner is known exactly while it holds a row or a span, or queues for a row.
-//! * An owner without a keepalive for [`LOCK_TTL`] is considered dead when it blocks a request, and
-//!   loses all its locks here. An owner of advisory locks has [`ADVISORY_LOCK_LIFETIME`] (W9).
+//! * An owner that names an epoch loses its locks only with that epoch, or if its gateway denies
+//!   that it runs (E10).
+//! * Any other owner is considered dead when it blocks a request after [`LOCK_TTL`] without a
+//!   keepalive. An owner of advisory locks has [`ADVISORY_LOCK_LIFETIME`] (W9).
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -24,11 +26,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use prost::Message as _;
-use quorate_proto::{TxnId, pb};
+use quorate_proto::{NodeEpoch, NodeId, TxnId, pb};
 
 pub use super::lock_modes::Mode;
 use super::span_locks::{SpanLock, SpanLocks};
-use crate::config::{ADVISORY_LOCK_LIFETIME, ADVISORY_LOCK_TTL, LOCK_TTL};
+use crate::before_epochs::{ADVISORY_LOCK_LIFETIME, ADVISORY_LOCK_TTL, LOCK_TTL};
 use crate::injected_bugs::Bug;
 use crate::keys::{KeySpan, Pretty, advisory_lock, table_and_index};
 use crate::long_leases::lease;
@@ -98,6 +100,10 @@ struct Known {
 }
 
 impl Known {
+    fn epoch(&self) -> NodeEpoch {
+        NodeEpoch::new(NodeId(self.who.node_id), self.who.epoch)
+    }
+
     /// A session's advisory locks have an owner of their own.
     fn lifetime(&self) -> Duration {
         let is_advisory = self.keys.first().is_some_and(|key| advisory_lock(key).is_some());
@@ -193,7 +199,9 @@ impl RowLocks {
         let known = self.owners.entry(id).or_insert_with(new);
         known.last_seen = known.last_seen.max(now);
         if known.who != *who {
-            known.who = who.clone();
+            // Requests may overtake each other.
+            let epoch = known.who.epoch.max(who.epoch);
+            known.who = pb::LockOwner { epoch, ..who.clone() };
         }
         known.keys.insert(key.clone());
     }
@@ -411,7 +419,26 @@ impl RowLocks {
     }
 
     fn is_dead(&self, owner: TxnId, now: Duration) -> bool {
-        self.owners.get(&owner).is_some_and(|known| now > known.last_seen + lease(known.lifetime()))
+        let timed = self.owners.get(&owner).filter(|known| known.epoch().is_none());
+        timed.is_some_and(|known| now > known.last_seen + lease(known.lifetime()))
+    }
+
+    /// The owners that name an epoch, each with it and the time of its last request.
+    pub fn owners_with_epochs(&self) -> impl Iterator<Item = (TxnId, NodeEpoch, Duration)> {
+        let all = self.owners.iter().map(|(id, known)| (*id, known.epoch(), known.last_seen));
+        all.filter(|(_, epoch, _)| !epoch.is_none())
+    }
+
+    /// Drops the owners that `is_gone` picks among those. Returns the owners that were granted a
+    /// row as a result.
+    pub fn drop_gone(
+        &mut self,
+        is_gone: impl Fn(TxnId, NodeEpoch, Duration) -> bool,
+        now: Duration,
+    ) -> Vec<TxnId> {
+        let gone = self.owners_with_epochs().filter(|(id, epoch, at)| is_gone(*id, *epoch, *at));
+        let gone = Vec::from_iter(gone.map(|(id, ..)| id));
+        gone.into_iter().flat_map(|id| self.release(id, now)).collect()
     }
 
     /// Drops expired owners. Owners that were granted rows as a result are added to `woken`.
@@ -514,7 +541,7 @@ impl RowLocks {
     }
 
     /// Adopts the locks that the previous leader handed over. A lock may have ended since: its
-    /// gateway then releases it, or stops sending keepalives for its owner.
+    /// gateway then releases it, or denies that its owner runs.
     pub fn take_over(&mut self, handed: &[pb::OwnerRowLocks], now: Duration) {
         self.spans.seal();
         let owners = handed.iter().filter_map(|locks| {

@@ -40,6 +40,25 @@ fn busy(ids: &[u128]) -> Asked {
     Asked::Busy(ids.iter().map(|id| TxnId(*id)).collect())
 }
 
+/// Rule E10.
+#[test]
+fn an_owner_with_an_epoch_keeps_its_locks_without_keepalives_until_it_is_gone() {
+    let mut locks = Locks::new();
+    // The second request of the first owner was overtaken. The second owner has named no epoch.
+    for (id, key, epoch) in [(1, "a", 8), (1, "a", 7), (2, "b", 0)] {
+        let who = pb::LockOwner { node_id: 3, epoch, ..who(id) };
+        let owner = (TxnId(id), &who, 1);
+        locks.rows.ask(&Bytes::from(key), owner, Mode::Update, true, locks.now, &mut Vec::new());
+    }
+    let named = Vec::from_iter(locks.rows.owners_with_epochs());
+    assert_eq!(named, [(TxnId(1), NodeEpoch::new(NodeId(3), 8), Duration::ZERO)]);
+    locks.now = 3_600 * SECOND;
+    assert_eq!(locks.ask(4, "a", Mode::Update), busy(&[1]));
+    assert_eq!(locks.ask(4, "b", Mode::Update), Asked::Held);
+    assert_eq!(locks.rows.drop_gone(|_, _, _| true, locks.now), [TxnId(4)]);
+    assert_eq!(locks.ask(5, "a", Mode::Update), busy(&[4]));
+}
+
 #[test]
 fn modes_conflict_as_in_postgresql() {
     let table = MODES.map(|a| MODES.map(|b| u8::from(a.conflicts(b))));

@@ -70,6 +70,7 @@ impl LeaderRunner {
                 keys: args.keys("keys"),
                 lock_owner: self.owner(args),
                 who: None,
+                admit_until: 0,
             };
             self.leader.admit_prepare(&request, floors, view, clock, self.now)?
         } else {
@@ -204,7 +205,7 @@ impl LeaderRunner {
             "lookup" => {
                 let txn = self.txn(args)?;
                 let record = self.view.records.get(&(txn.anchor.clone(), txn.id));
-                let answer = self.leader.lookup(&txn, record, self.now);
+                let answer = self.leader.lookup(&txn, record, self.now, |_| false);
                 show(
                     &answer.map_or_else(
                         pb::range_response::Body::Error,
@@ -300,7 +301,7 @@ impl LeaderRunner {
                 String::from("ready")
             }
             "forget-row-locks" => {
-                self.leader.begin_grace(crate::config::ADVISORY_LOCK_LIFETIME, self.now);
+                self.leader.begin_grace(crate::before_epochs::ADVISORY_LOCK_LIFETIME, self.now);
                 String::new()
             }
             "give-up" => format!("hands over {}", self.leader.give_up()),

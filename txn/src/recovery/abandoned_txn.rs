@@ -43,7 +43,12 @@ impl AbandonedTxn {
         record: &Record,
         before: Timestamp,
     ) -> Option<Self> {
-        let txn = TxnMeta { id, anchor: anchor.clone(), commit_start: record.commit_start };
+        let txn = TxnMeta {
+            id,
+            anchor: anchor.clone(),
+            commit_start: record.commit_start,
+            epoch: record.coordinator,
+        };
         if record.commit_start >= before {
             return None;
         }
@@ -105,7 +110,12 @@ mod tests {
     #[test]
     fn only_what_somebody_must_finish_is_left_over() {
         let keys = vec![Bytes::from("a"), Bytes::from("m")];
-        let txn = TxnMeta { id: TxnId(1), anchor: Bytes::from("a"), commit_start: Timestamp(5) };
+        let txn = TxnMeta {
+            id: TxnId(1),
+            anchor: Bytes::from("a"),
+            commit_start: Timestamp(5),
+            epoch: Default::default(),
+        };
         let ask = Some(AbandonedTxn::Undecided { txn: txn.clone(), met: Bytes::from("a") });
         assert_eq!(found(RecordState::Staging { keys: keys.clone() }), ask);
         assert_eq!(found(RecordState::Preparing { keys: keys.clone() }), ask);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::{NodeEpoch, Timestamp, TxnId, pb};
 use quorate_txn::coordinator::Outcome;
 use quorate_txn::coordinator::parts::{PartsCoordinator, PartsPlan};
 use quorate_txn::keys::KeySpan;
@@ -67,7 +67,11 @@ struct Reading {
 impl KvClient {
     /// Commits a large transaction. If the caller stops waiting while the parts are prepared or the
     /// files are sent, the transaction is aborted.
-    pub(crate) async fn commit_in_parts(self: &Arc<Self>, intent: Intent) -> SqlResult<Outcome> {
+    pub(crate) async fn commit_in_parts(
+        self: &Arc<Self>,
+        intent: Intent,
+        epoch: NodeEpoch,
+    ) -> SqlResult<Outcome> {
         let Intent { id, writes, spilled, checks, start, lock_owner, who, .. } = intent;
         let limits = self.large.limits();
         let ingests = intent.bytes >= INGESTED_FILES_MIN * limits.file_bytes;
@@ -84,7 +88,12 @@ impl KvClient {
         });
         let mut reading = commit.reading(ingests);
         let anchor = Bytes::copy_from_slice(reading.parts.first_key()?);
-        let txn = TxnMeta { id, anchor, commit_start: start.unwrap_or_else(|| self.clock().now()) };
+        let txn = TxnMeta {
+            id,
+            anchor,
+            commit_start: start.unwrap_or_else(|| self.clock().now()),
+            epoch,
+        };
         let plan = PartsPlan {
             txn,
             lock_owner,
@@ -111,6 +120,10 @@ struct InParts {
 
 impl Machine for InParts {
     const SHARES_CALLS: bool = false;
+
+    fn txn(&self) -> Option<&TxnMeta> {
+        Some(self.coordinator.txn())
+    }
 
     fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
         if let Input::Reply(_, pb::range_response::Body::Split(halves)) = &input {

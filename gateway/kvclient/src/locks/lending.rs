@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{LockStrength, LockWait};
-use quorate_proto::{TxnId, pb};
+use quorate_proto::{NodeEpoch, TxnId, pb};
 use quorate_txn::keys::table_and_index;
 use quorate_types::error::{SqlError, SqlState};
 
@@ -40,6 +40,8 @@ impl Locks {
     /// The held locks, and the number after which a copy numbers its requests. `None` if their
     /// keys have more than so many bytes, or some locks are not known one by one.
     pub(crate) fn lend(&self, bytes_max: usize) -> Option<(Vec<pb::HeldKey>, u64)> {
+        // Leaders will inquire here about the locks of the copy.
+        self.kv.watch_locks(&self.owner);
         let mut state = self.owner.state.lock();
         let fits = state.held.len() < KEYS_MAX / 2
             && state.held.keys().map(Bytes::len).sum::<usize>() <= bytes_max;
@@ -88,7 +90,12 @@ impl Locks {
         let owner = Owner {
             id: TxnId::from_bytes(&copy.lock_owner_id)?,
             lender: Some(copy.session),
-            state: Mutex::new(State { held, sequence: copy.lock_sequence, ..State::default() }),
+            state: Mutex::new(State {
+                held,
+                sequence: copy.lock_sequence,
+                lent_epoch: Some(NodeEpoch::from_pb(copy.epoch)),
+                ..State::default()
+            }),
             doom: VictimSignal::default(),
         };
         Some(Self { kv: kv.clone(), owner: Arc::new(owner) })

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_catalog::ObjectId;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{NodeEpoch, Timestamp, pb};
 use quorate_txn::config::{PREPARED_BYTES_MAX, PREPARED_KEY_BYTES_MAX, PREPARED_KEYS_MAX};
 use quorate_txn::coordinator::promise::{PromiseCoordinator, PromisePlan};
 use quorate_txn::coordinator::{AbortReason, Outcome};
@@ -34,6 +34,10 @@ const SMALL_LOCK_BYTES: u64 = 64 << 10;
 
 impl Machine for PromiseCoordinator {
     const SHARES_CALLS: bool = false;
+
+    fn txn(&self) -> Option<&TxnMeta> {
+        Some(PromiseCoordinator::txn(self))
+    }
 
     fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
         PromiseCoordinator::step(self, now, input)
@@ -157,7 +161,7 @@ impl Txn {
         let row_locks = row_locks(self.locks.modes(), &checks, &writes);
         row_locks.iter().try_for_each(|lock| size.add(&lock.key, &[]))?;
         since_first_read(&mut writes, &mut checks);
-        let txn = TxnMeta { id, anchor, commit_start: Timestamp::ZERO };
+        let txn = TxnMeta { id, anchor, commit_start: Timestamp::ZERO, epoch: Default::default() };
         let description = Bytes::new();
         Ok(Preparation {
             kv: self.kv.clone(),
@@ -205,18 +209,19 @@ impl Preparation {
             .with_hint("Commit or roll back transactions that pg_prepared_xacts lists."))
     }
 
-    /// Prepares the transaction. `start` and `hold` are those of a commit (rule P6). The work goes
-    /// on if the caller stops waiting.
+    /// Prepares the transaction. The arguments are those of a commit (rules P6 and E8). The work
+    /// goes on if the caller stops waiting.
     ///
     /// # Errors
     /// As for a commit, `42710` if the name is in use, and `53200` if there are too many locks.
-    pub async fn promise(self, start: Timestamp, hold: Hold) -> SqlResult<()> {
+    pub async fn promise(self, start: Timestamp, epoch: NodeEpoch, hold: Hold) -> SqlResult<()> {
         self.check_memory().await?;
         let Self { kv, mut plan, mut description, times_off } = self;
         let _waited_for = kv.commits_waited_for.token();
         description.prepared_at = kv.clock().physical().0;
         plan.description = description.encode_to_vec().into();
         plan.txn.commit_start = start;
+        plan.txn.epoch = epoch;
         plan.checks.extend(crate::claims::check(|| kv.clock().now()));
         let rows = rows_in(&plan.writes);
         let (client, outcome) = oneshot::channel();
@@ -269,7 +274,7 @@ mod tests {
             txn.write(WriteOp::put(key, "v"))?;
         }
         let preparation = txn.preparation(&table.to_string(), (ObjectId(1), ObjectId(1)))?;
-        preparation.promise(kv.clock().now(), Arc::new(())).await
+        preparation.promise(kv.clock().now(), kv.epochs().newest(), Arc::new(())).await
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! The lease under which this gateway's sessions hold the locks that exclude writers (rule W5).
 //!
-//! A lease is a row whose key has the node's id and a random number. It does not expire. It ends
-//! when a gateway deletes the row, and no key is used again.
+//! A lease is a row whose key has the node's id, a random number and the number of its epoch.
+//! It does not expire. It ends when a gateway deletes the row, and no key is used again.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{KvTxn as _, WriteOp};
-use quorate_proto::{NodeId, pb};
+use quorate_proto::{NodeEpoch, NodeId, pb};
 use quorate_txn::keys::{SystemClass, system_key, system_prefix};
 use quorate_types::error::SqlResult;
 
@@ -29,6 +29,16 @@ pub(super) fn node_of(lease: &[u8]) -> Option<NodeId> {
     Some(NodeId(u64::from_be_bytes(*rest.first_chunk()?)))
 }
 
+/// The epoch in which a lease was written.
+pub(super) fn epoch_of(lease: &[u8]) -> NodeEpoch {
+    let number =
+        system_prefix(SystemClass::LockLeases).len() + size_of::<u64>() + size_of::<u128>();
+    let number = lease.get(number..).and_then(<[u8]>::first_chunk);
+    let named = node_of(lease).zip(number);
+    named
+        .map_or(NodeEpoch::NONE, |(node, number)| NodeEpoch::new(node, u64::from_be_bytes(*number)))
+}
+
 /// The state of this gateway as an owner of locks.
 #[derive(Default)]
 pub(super) struct Leases {
@@ -41,13 +51,14 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    pub fn current(&self) -> Option<Bytes> {
-        self.current.lock().clone()
+    /// The last lease, if it is of this epoch.
+    pub fn current(&self, epoch: NodeEpoch) -> Option<Bytes> {
+        self.current.lock().clone().filter(|lease| epoch_of(lease) == epoch)
     }
 
-    /// The current lease, unless its row is being written.
-    pub fn written(&self) -> Option<Bytes> {
-        self.writing.try_lock().ok().and_then(|_idle| self.current())
+    /// The same, unless its row is being written.
+    pub fn written(&self, epoch: NodeEpoch) -> Option<Bytes> {
+        self.writing.try_lock().ok().and_then(|_idle| self.current(epoch))
     }
 
     pub fn add_owner(&self, session: u64, owner: &Arc<Owner>) {
@@ -65,12 +76,12 @@ impl Leases {
     }
 
     /// The locks under a lease. Every acquisition that is not among them starts again.
-    pub fn report(&self, lease: &Bytes) -> pb::TableLocksResponse {
+    pub fn report(&self, lease: &Bytes, epoch: NodeEpoch) -> pb::TableLocksResponse {
         self.inquiries.fetch_add(1, Ordering::SeqCst);
         let owners = Vec::from_iter(self.owners.lock().values().filter_map(Weak::upgrade));
         let lists = owners.iter().map(|owner| owner.list()).filter(|list| list.lease == *lease);
-        let has_lease = self.current().as_ref() == Some(lease);
-        pb::TableLocksResponse { busy: None, has_lease, lists: lists.collect() }
+        let has_lease = self.current(epoch).as_ref() == Some(lease);
+        pb::TableLocksResponse { busy: None, has_lease, lists: lists.collect(), epoch: 0 }
     }
 }
 
@@ -85,11 +96,15 @@ impl KvClient {
     pub(super) async fn replace_lease(self: &Arc<Self>, ended: Option<&Bytes>) -> SqlResult<Bytes> {
         let leases = &self.table_locks.leases;
         let _writing = leases.writing.lock().await;
-        if let Some(newer) = leases.current().filter(|current| Some(current) != ended) {
+        let epoch = self.epochs().newest();
+        if let Some(newer) = leases.current(epoch).filter(|current| Some(current) != ended) {
             return Ok(newer);
         }
         let node = self.sender().connector().this_node().map_or(0, |node| node.0);
-        let rest = [&node.to_be_bytes()[..], &runtime::random_u128().to_be_bytes()].concat();
+        let mut rest = [&node.to_be_bytes()[..], &runtime::random_u128().to_be_bytes()].concat();
+        if !epoch.is_none() {
+            rest.extend(epoch.number.to_be_bytes());
+        }
         let lease = system_key(SystemClass::LockLeases, &rest);
         // An inquiry may come before the answer to the write. A lease that is not written fails
         // its next check.
@@ -103,7 +118,7 @@ impl KvClient {
     /// Any error of a commit.
     pub async fn give_up_table_locks(self: &Arc<Self>) -> SqlResult<()> {
         self.releases.done().await;
-        let Some(lease) = self.table_locks.leases.current() else { return Ok(()) };
+        let Some(lease) = self.table_locks.leases.current.lock().clone() else { return Ok(()) };
         self.revoke_lease(&lease).await
     }
 

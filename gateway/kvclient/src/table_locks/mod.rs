@@ -10,10 +10,13 @@
 //! * `queues`: the lock table.
 //! * `service`: the table with the requests that wait at it, also those of other nodes.
 //! * `grantor`: answers other gateways, and asks them for their locks or revokes their leases.
-//! * `leases`: this gateway's lease.
+//! * `leases`: this gateway's lease. `before_epochs`: the timeout of gateways without an epoch.
 //! * `owner`: the locks of one session, and their release; `session`: their acquisition; `round`:
 //!   one attempt at all gateways.
 
+mod before_epochs;
+#[cfg(test)]
+mod epoch_tests;
 mod grantor;
 mod leases;
 mod owner;
@@ -31,7 +34,7 @@ pub use leases::is_lease_key;
 pub use owner::{LocalLocks, locks_to_pb};
 use quorate_catalog::ObjectId;
 use quorate_catalog::store::impact::is_object;
-use quorate_proto::{NodeId, Timestamp};
+use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_syntax::table_modes::TableMode;
 use quorate_types::error::SqlResult;
 pub use service::{LockService, locks_from_pb};
@@ -48,10 +51,12 @@ pub fn excludes_writers((tag, mode): &TableLock) -> bool {
 /// The gateways that may commit, because they are not fenced off (rule N5).
 #[derive(Debug, Clone, Default)]
 pub struct Grantors {
-    /// The gateways of the members of the cluster.
+    /// The gateways with a live epoch, and those of other members that are from before epochs.
     pub members: BTreeSet<NodeId>,
-    /// The gateways of nodes that have left the cluster.
+    /// The gateways of nodes that have left the cluster before their first epoch.
     pub removed: BTreeSet<NodeId>,
+    /// The epochs of all nodes. One that has ended may still need its fence (rule E9).
+    pub epochs: Vec<pb::EpochState>,
     /// How many nodes the cluster has ever had.
     pub all_time: usize,
     /// The keys on which commits of the other gateways may still be applied.
@@ -65,8 +70,10 @@ pub struct MissedFence {
     pub start: Bytes,
     /// The key after the last one; empty for no limit.
     pub end: Bytes,
-    /// The transaction floor that they need.
+    /// The transaction floor that they need, or the time that their leaders must have passed.
     pub floor: Timestamp,
+    /// The commits to keep out have deadlines, so no floor has to rise (rule E9).
+    pub has_deadlines: bool,
 }
 
 /// What table locks need of the gateway's catalog and barriers.
@@ -80,6 +87,9 @@ pub trait LockHost: Send + Sync {
 
     /// Begins to fence off a gateway, unless that is under way.
     fn begin_fence(self: std::sync::Arc<Self>, node: NodeId);
+
+    /// Returns when the ended epochs of a node are fenced, or their missed spans are stored.
+    async fn fence(&self, node: NodeId) -> SqlResult<()>;
 
     /// Fences those of these spans that have keys of the system, or that these tables depend on.
     async fn fence_missed(&self, missed: &[MissedFence], tables: &[ObjectId]) -> SqlResult<()>;

@@ -4,7 +4,7 @@
 //! * Every lock that the session may hold or wait for at a gateway is in `order`, `pending` or
 //!   `lingering`, or in a [`LocalLocks`], so all are released wherever a statement is interrupted.
 //! * Each change of the strong locks has a new sequence number. While there are any, the other
-//!   gateways get the complete list at intervals.
+//!   gateways get the complete list at intervals, and the session's id is registered.
 //! * A lock under a lease is released only when the commit under it is settled, and this gateway's
 //!   catalog has its changes (rule W5).
 
@@ -16,10 +16,10 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
+use quorate_proto::epochs::Silence;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::{NodeId, Timestamp};
 use quorate_syntax::table_modes::{TableMode, TableModes};
-use quorate_txn::config::LOCK_KEEP_INTERVAL;
 
 use super::{TableLock, excludes_writers};
 use crate::config::{SETTLING_POLL_INTERVAL, TABLE_LOCK_CALL_MARGIN, TABLE_LOCK_POLL};
@@ -117,11 +117,18 @@ impl Owner {
         }
     }
 
+    /// Names the session and the present epoch of its gateway in a message.
+    pub fn in_epoch(&self, who: pb::LockOwner) -> pb::LockOwner {
+        let epoch = self.kv.epochs().newest();
+        let node_id = if epoch.is_none() { who.node_id } else { epoch.node.0 };
+        pb::LockOwner { session: self.session, node_id, epoch: epoch.number, ..who }
+    }
+
     /// The complete list of the strong locks.
     pub fn list(&self) -> pb::TableLocksRequest {
         let state = self.state.lock();
         pb::TableLocksRequest {
-            owner: Some(pb::LockOwner { session: self.session, ..pb::LockOwner::default() }),
+            owner: Some(self.in_epoch(pb::LockOwner::default())),
             sequence: state.sequence,
             is_complete: true,
             held: strong(state.order.iter().chain(&state.lingering)),
@@ -133,14 +140,17 @@ impl Owner {
     }
 
     /// Sends the strong locks to the other gateways at intervals, for as long as there are any.
+    /// That repairs lost messages. A gateway that misses the list asks whether the session runs.
     pub fn keep(self: &Arc<Self>) {
         if std::mem::replace(&mut self.state.lock().is_kept, true) {
             return;
         }
         let this = Arc::downgrade(self);
+        let registered = self.kv.epochs().register(self.session.into());
         runtime::spawn_if_running(async move {
+            let _registered = registered;
             loop {
-                runtime::pause(LOCK_KEEP_INTERVAL).await;
+                runtime::pause(TABLE_LOCK_POLL).await;
                 let Some(owner) = this.upgrade() else { return };
                 let mut state = owner.state.lock();
                 let has_strong = state.all().any(|(_, mode)| !mode.is_weak());
@@ -289,17 +299,20 @@ impl Owner {
     }
 }
 
-/// Calls the gateway of a node; `None` if it does not answer.
+/// Calls the gateway of a node; `None` if it does not answer, is down, or turns silent meanwhile.
 pub(super) async fn send(
     kv: &KvClient,
     node: NodeId,
     request: pb::TableLocksRequest,
     limit: Duration,
 ) -> Option<pb::TableLocksResponse> {
+    if kv.epochs().silence(node) == Some(Silence::Down) {
+        return None;
+    }
     let body = Some(node_request::Body::TableLocks(request));
     // Connecting has its own timeout, so the whole call is bounded here.
-    let reply = runtime::within(limit, kv.sender().try_call(node, Vec::new(), body, limit)).await?;
-    match reply.ok()?.node?.body? {
+    let reply = runtime::within(limit, kv.sender().try_call(node, Vec::new(), body, limit));
+    match kv.epochs().while_reached(node, Box::pin(reply)).await??.ok()?.node?.body? {
         node_response::Body::TableLocks(answer) => Some(answer),
         _ => None,
     }

@@ -1,5 +1,5 @@
 //! The lock table of a gateway, with the requests that wait at it. The locks of a session on
-//! another node that have no lease end when it has been silent for [`TABLE_LOCK_TTL`].
+//! another node end when it releases them, when its gateway denies them, or with its epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,18 +10,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
-use quorate_proto::NodeId;
 use quorate_proto::pb::{self, TableLockWait};
+use quorate_proto::{Epochs, NodeEpoch, NodeId};
 use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_txn::clock::NodeClock;
-use quorate_txn::long_leases;
 use quorate_types::error::SqlResult;
 use tokio::sync::Notify;
 
 use super::leases::Leases;
 use super::queues::{Queues, Request};
-use super::{LockHost, TableLock, excludes_writers};
-use crate::config::{SETTLING_POLL_INTERVAL, TABLE_LOCK_POLL, TABLE_LOCK_TTL};
+use super::{LockHost, TableLock, before_epochs, excludes_writers};
+use crate::config::{SETTLING_POLL_INTERVAL, TABLE_LOCK_POLL};
 use crate::runtime;
 
 /// A session of another node. It is remembered after its last lock, so that its late requests are
@@ -34,15 +33,27 @@ struct Remote {
     locks: BTreeMap<TableLock, u64>,
     /// The lease that they last with; empty if there is none.
     lease: Bytes,
+    /// The newest epoch that its messages have named.
+    epoch: NodeEpoch,
 }
 
+/// Sessions, each with the lease of its locks, by their epochs.
+pub(super) type Doubted = BTreeMap<NodeEpoch, BTreeMap<u64, Bytes>>;
+
 impl Remote {
+    /// Whether its list is overdue. That is only a reason to ask, unless it has no epoch.
     fn is_silent(&self, now: Duration) -> bool {
-        now.saturating_sub(self.heard_at) > long_leases::lease(TABLE_LOCK_TTL)
+        let silence = now.saturating_sub(self.heard_at);
+        match self.epoch.is_none() {
+            true => before_epochs::is_too_long(silence),
+            false => silence > 2 * TABLE_LOCK_POLL,
+        }
     }
 
-    fn is_leased(&self) -> bool {
-        !self.lease.is_empty() && !self.locks.is_empty()
+    /// Whether it has locks that silence alone does not end.
+    fn is_watched(&self) -> bool {
+        let is_expiring = self.lease.is_empty() && self.epoch.is_none();
+        !is_expiring && !self.locks.is_empty()
     }
 
     /// Which of its locks a message ends.
@@ -62,7 +73,7 @@ impl Remote {
 struct State {
     queues: Queues,
     remote: BTreeMap<u64, Remote>,
-    /// A task looks after the sessions with leases.
+    /// A task looks after the sessions of other nodes.
     is_watched: bool,
     /// Until then a commit of the node's previous incarnation may be admitted.
     settled_from: Duration,
@@ -73,21 +84,23 @@ impl State {
         locks.into_iter().fold(false, |is_news, lock| self.queues.remove(session, lock) | is_news)
     }
 
-    fn remove_sessions(&mut self, goes: impl Fn(&Remote) -> bool) -> bool {
-        let gone: Vec<_> = self.remote.extract_if(.., |_, remote| goes(remote)).collect();
+    fn remove_sessions(&mut self, goes: impl Fn(u64, &Remote) -> bool) -> bool {
+        let gone: Vec<_> =
+            self.remote.extract_if(.., |session, remote| goes(*session, remote)).collect();
         gone.into_iter().fold(false, |is_news, (session, remote)| {
             self.remove_all(session, remote.locks.into_keys()) | is_news
         })
     }
 
     fn expire(&mut self, now: Duration) -> bool {
-        self.remove_sessions(|remote| remote.is_silent(now) && !remote.is_leased())
+        self.remove_sessions(|_, remote| remote.is_silent(now) && !remote.is_watched())
     }
 }
 
 /// The table locks at a gateway.
 pub struct LockService {
     clock: Arc<NodeClock>,
+    epochs: Arc<Epochs>,
     state: Mutex<State>,
     changed: Notify,
     host: OnceLock<Weak<dyn LockHost>>,
@@ -120,9 +133,9 @@ fn session_of(request: &pb::TableLocksRequest) -> u64 {
 }
 
 impl LockService {
-    pub(crate) fn new(clock: Arc<NodeClock>) -> Self {
+    pub(crate) fn new(clock: Arc<NodeClock>, epochs: Arc<Epochs>) -> Self {
         let (state, changed, host, epoch, leases) = Default::default();
-        Self { clock, state, changed, host, epoch, leases }
+        Self { clock, epochs, state, changed, host, epoch, leases }
     }
 
     /// Connects the gateway's catalog and barriers, once.
@@ -151,9 +164,10 @@ impl LockService {
         self.state.lock().settled_from = self.clock.monotonic() + time;
     }
 
-    /// Whether a commit of the node's previous incarnation may still be admitted.
+    /// Whether a commit of the node's previous incarnation may still be admitted, and no fence
+    /// covers it. Once the node has an epoch, the time before needs a fence.
     pub fn awaits_earlier_commits(&self) -> bool {
-        self.clock.monotonic() < self.state.lock().settled_from
+        self.epochs.newest().is_none() && self.clock.monotonic() < self.state.lock().settled_from
     }
 
     /// Whether a node's gateway is known to be fenced off, or to have left the cluster.
@@ -294,6 +308,9 @@ impl LockService {
             return;
         }
         (remote.sequence, remote.heard_at) = (request.sequence, self.clock.monotonic());
+        let named =
+            request.owner.as_ref().map(|who| NodeEpoch::new(NodeId(who.node_id), who.epoch));
+        remote.epoch = remote.epoch.max(named.unwrap_or_default());
         if !request.lease.is_empty() || request.is_complete && request.pending.is_empty() {
             remote.lease = Bytes::copy_from_slice(&request.lease);
         }
@@ -308,29 +325,32 @@ impl LockService {
         }
     }
 
-    /// Whether the caller must start the task that looks after the sessions with leases.
+    /// Whether the caller must start the task that looks after the sessions of other nodes.
     pub(super) fn begins_to_watch(&self) -> bool {
         let mut state = self.state.lock();
-        state.remote.values().any(Remote::is_leased)
+        state.remote.values().any(Remote::is_watched)
             && !std::mem::replace(&mut state.is_watched, true)
     }
 
-    /// The leases of sessions that have been silent for too long. `None` ends the task.
-    pub(super) fn silent_leases(&self) -> Option<BTreeSet<Bytes>> {
+    /// The sessions that are silent, or whose epoch has ended. `None` ends the task.
+    pub(super) fn doubted(&self) -> Option<Doubted> {
         let (mut state, now) = (self.state.lock(), self.clock.monotonic());
-        state.is_watched = state.remote.values().any(Remote::is_leased);
-        let silent =
-            state.remote.values().filter(|remote| remote.is_leased() && remote.is_silent(now));
-        state.is_watched.then(|| silent.map(|remote| remote.lease.clone()).collect())
+        state.is_watched = state.remote.values().any(Remote::is_watched);
+        let mut doubted = Doubted::new();
+        for (session, remote) in state.remote.iter().filter(|(_, remote)| remote.is_watched()) {
+            if remote.is_silent(now) || self.epochs.has_ended(remote.epoch) {
+                doubted.entry(remote.epoch).or_default().insert(*session, remote.lease.clone());
+            }
+        }
+        state.is_watched.then_some(doubted)
     }
 
-    /// Drops the locks of the sessions under a lease that nothing was heard of since a time.
-    pub(super) fn drop_unheard(&self, lease: &Bytes, since: Duration) {
-        if self
-            .state
-            .lock()
-            .remove_sessions(|remote| remote.lease == *lease && remote.heard_at < since)
-        {
+    /// Drops the locks of those of these sessions that nothing was heard of since a time.
+    pub(super) fn drop_unheard(&self, sessions: &BTreeMap<u64, Bytes>, since: Duration) {
+        let goes = |session: u64, remote: &Remote| {
+            sessions.get(&session) == Some(&remote.lease) && remote.heard_at < since
+        };
+        if self.state.lock().remove_sessions(goes) {
             self.changed.notify_waiters();
         }
     }

@@ -15,7 +15,7 @@ use quorate_types::watchdog::Interrupt;
 
 use super::owner::{Commit, LocalLocks, Owner};
 use super::queues::Request;
-use super::round::{Obstacle, Round, wait_for_grantor};
+use super::round::{Obstacle, Round, give_up_on, wait_for_grantor};
 use super::{TableLock, excludes_writers};
 use crate::advisory_keys::row_of_table;
 use crate::config::{
@@ -252,7 +252,7 @@ impl TableLocks {
                     continue;
                 }
                 Ok(Err(Obstacle::Silent(node))) if wait == TableLockWait::Try => {
-                    kv.table_locks.host().into_iter().for_each(|host| host.begin_fence(node));
+                    give_up_on(kv, node);
                     let error =
                         self.not_available(wanted.first().map(|lock| lock.0).unwrap_or_default());
                     return Err(error.with_detail(format!("Node {} does not answer.", node.0)));

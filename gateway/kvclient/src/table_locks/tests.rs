@@ -8,15 +8,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
 use quorate_proto::pb::{self, TableLockWait};
-use quorate_proto::{CallError, Connector, KeyRead, NodeId, NodeService};
+use quorate_proto::{CallError, Connector, Epochs, KeyRead, NodeId, NodeService};
 use quorate_syntax::table_modes::TableMode::{self, *};
 use quorate_syntax::table_modes::TableModes;
-use quorate_txn::clock::Standing;
+use quorate_txn::clock::{NodeClock, Standing};
 
 use super::LockService;
+use super::before_epochs::TABLE_LOCK_TTL;
 use super::queues::{Queues, Request};
 use crate::KvClient;
-use crate::config::TABLE_LOCK_TTL;
 use crate::sender::Sender;
 use crate::testing::{Names, TestClock};
 use crate::tests::node_clock;
@@ -83,6 +83,10 @@ fn remote(sequence: u64, is_wanted: bool) -> pb::TableLocksRequest {
     }
 }
 
+fn service_without_epoch(clock: Arc<NodeClock>) -> LockService {
+    LockService::new(clock, Epochs::new(NodeId(1), || Duration::ZERO))
+}
+
 async fn answer(service: &LockService, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
     service.note(request);
     service.answer(request).await
@@ -92,22 +96,22 @@ async fn answer(service: &LockService, request: &pb::TableLocksRequest) -> pb::T
 async fn a_lock_under_a_lease_does_not_end_by_silence_alone() {
     let (physical, lease) = (TestClock::new(), bytes::Bytes::from("lease"));
     let clock = node_clock(physical.clone());
-    let service = LockService::new(clock.clone());
+    let service = service_without_epoch(clock.clone());
     answer(&service, &pb::TableLocksRequest { lease: lease.clone(), ..remote(1, true) }).await;
-    assert_eq!(service.silent_leases(), Some([].into()));
+    assert_eq!(service.doubted(), Some([].into()));
     physical.advance(TABLE_LOCK_TTL + Duration::from_secs(1));
-    assert_eq!(
-        (service.list(false).len(), service.silent_leases()),
-        (1, Some([lease.clone()].into()))
-    );
-    service.drop_unheard(&lease, clock.monotonic());
-    assert_eq!((service.list(false).len(), service.silent_leases()), (0, None));
+    assert_eq!(service.list(false).len(), 1);
+    let (_, sessions) =
+        service.doubted().and_then(|mut all| all.pop_first()).expect("it is silent");
+    assert_eq!(sessions, [(9, lease)].into());
+    service.drop_unheard(&sessions, clock.monotonic());
+    assert_eq!((service.list(false).len(), service.doubted()), (0, None));
 }
 
 #[tokio::test]
 async fn a_restarted_gateway_excludes_no_writers_while_its_earlier_commits_may_arrive() {
     let physical = TestClock::new();
-    let service = LockService::new(node_clock(physical.clone()));
+    let service = service_without_epoch(node_clock(physical.clone()));
     service.wait_for_earlier_commits(Duration::from_secs(500));
     assert_eq!(answer(&service, &remote(1, true)).await.busy, Some(TABLE.0));
     physical.advance(Duration::from_secs(500));
@@ -116,7 +120,7 @@ async fn a_restarted_gateway_excludes_no_writers_while_its_earlier_commits_may_a
 
 #[tokio::test]
 async fn a_request_that_arrives_after_its_release_is_ignored() {
-    let service = LockService::new(node_clock(TestClock::new()));
+    let service = service_without_epoch(node_clock(TestClock::new()));
     answer(&service, &remote(2, false)).await;
     assert_eq!(answer(&service, &remote(1, true)).await.busy, Some(TABLE.0));
     assert!(service.list(false).is_empty());
@@ -125,7 +129,7 @@ async fn a_request_that_arrives_after_its_release_is_ignored() {
 #[tokio::test]
 async fn the_locks_of_a_silent_node_end_and_come_back_with_its_next_list() {
     let physical = TestClock::new();
-    let service = LockService::new(node_clock(physical.clone()));
+    let service = service_without_epoch(node_clock(physical.clone()));
     assert_eq!(answer(&service, &remote(1, true)).await.busy, None);
     assert!(!service.try_lock(request(1, RowExclusive)));
     physical.advance(TABLE_LOCK_TTL + Duration::from_secs(1));
@@ -138,7 +142,7 @@ async fn the_locks_of_a_silent_node_end_and_come_back_with_its_next_list() {
 /// The place in the queue had stayed for ever, and kept all later statements waiting.
 #[tokio::test]
 async fn a_request_replaces_an_earlier_one_whose_withdrawal_it_has_overtaken() {
-    let service = LockService::new(node_clock(TestClock::new()));
+    let service = service_without_epoch(node_clock(TestClock::new()));
     assert!(service.try_lock(request(1, RowExclusive)));
     assert_eq!(answer(&service, &remote(1, true)).await.busy, Some(TABLE.0));
     let drain = pb::TableLocksRequest { wait: TableLockWait::Drain.into(), ..remote(3, true) };

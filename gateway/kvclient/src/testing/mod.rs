@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use quorate_proto::pb::node_request::Body::{Checksums, Init, Recovery, Relay};
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::pb::{self, node_request, node_response, range_error, range_request};
-use quorate_proto::{CallError, Connector, NodeId, NodeService, Timestamp};
+use quorate_proto::{CallError, Connector, Epochs, NodeId, NodeService, Timestamp};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::leader::LeaderState;
 use quorate_txn::recovery::AbandonedTxn;
@@ -56,6 +56,12 @@ pub struct FakeNode {
     released: tokio::sync::Notify,
     /// The nodes that the meta range has registered.
     pub registered: Mutex<Vec<u64>>,
+    /// The rows of the epochs, as the meta range reports them.
+    pub epoch_states: Mutex<Vec<pb::EpochState>>,
+    /// The epoch that answers barriers here.
+    pub epoch: std::sync::atomic::AtomicU64,
+    /// The latest deadline that each fence here has covered.
+    pub fences: Mutex<Vec<Timestamp>>,
     /// Catalog versions of the barriers that were asked for here.
     pub barriers: Mutex<Vec<u64>>,
     /// The changes that came with them.
@@ -97,6 +103,9 @@ impl FakeNode {
             held: Mutex::new(None),
             released: tokio::sync::Notify::new(),
             registered: Mutex::new(vec![1]),
+            epoch_states: Mutex::default(),
+            epoch: 0.into(),
+            fences: Mutex::default(),
             barriers: Mutex::new(Vec::new()),
             deltas: Mutex::new(Vec::new()),
             building: Mutex::new(Vec::new()),
@@ -322,7 +331,21 @@ impl FakeNode {
             (request.catalog_version, self.building.lock().clone());
         self.barriers.lock().push(catalog_version);
         self.deltas.lock().extend(request.delta.clone());
-        node_response::Body::Barrier(pb::BarrierResponse { catalog_version, building_tables })
+        node_response::Body::Barrier(pb::BarrierResponse {
+            catalog_version,
+            building_tables,
+            epoch: self.epoch.load(Ordering::SeqCst),
+        })
+    }
+
+    fn step_epoch(&self, request: &pb::EpochRequest) -> node_response::Body {
+        let mut states = self.epoch_states.lock();
+        if let Some(pb::epoch_request::Step::Fenced(fenced)) = request.step
+            && let Some(state) = states.iter_mut().find(|row| row.node_id == request.node_id)
+        {
+            state.fenced = fenced;
+        }
+        node_response::Body::Epoch(pb::EpochResponse { states: states.clone() })
     }
 
     fn node_answer(&self, body: &node_request::Body) -> node_response::Body {
@@ -352,9 +375,20 @@ impl FakeNode {
                 let nodes = self.registered.lock().iter().map(node).collect();
                 let format = self.format.load(std::sync::atomic::Ordering::Relaxed);
                 let origin_format = self.origin_format.load(std::sync::atomic::Ordering::Relaxed);
-                let report =
-                    pb::ReportResponse { nodes, format, origin_format, ..Default::default() };
+                let epochs = self.epoch_states.lock().clone();
+                let report = pb::ReportResponse {
+                    nodes,
+                    format,
+                    origin_format,
+                    epochs,
+                    ..Default::default()
+                };
                 node_response::Body::Report(report)
+            }
+            node_request::Body::Epoch(request) => self.step_epoch(request),
+            node_request::Body::Fence(request) => {
+                self.fences.lock().push(self.clock.now().min(Timestamp(request.after)));
+                node_response::Body::Fence(pb::FenceResponse { spans: vec![pb::Span::default()] })
             }
             node_request::Body::Status(_) => node_response::Body::Status(self.status()),
             node_request::Body::WriteFormat(_) => {
@@ -389,6 +423,7 @@ impl FakeNode {
             | node_request::Body::Standing(_)
             | node_request::Body::Jobs(_)
             | node_request::Body::Probe(_)
+            | node_request::Body::Inquire(_)
             | node_request::Body::Sessions(_)
             | node_request::Body::Moves(_)
             | node_request::Body::AdvisoryLocks(_)
@@ -424,6 +459,8 @@ pub struct Book {
     pub nodes: BTreeMap<NodeId, Arc<FakeNode>>,
     /// The nodes that the book knows.
     pub known: Mutex<BTreeSet<NodeId>>,
+    /// The epochs of that node, which a test begins and renews.
+    pub epochs: Arc<Epochs>,
 }
 
 impl Connector for Book {
@@ -439,6 +476,10 @@ impl Connector for Book {
 
     fn nodes(&self) -> Vec<NodeId> {
         self.known.lock().iter().copied().collect()
+    }
+
+    fn epochs(&self) -> &Arc<Epochs> {
+        &self.epochs
     }
 
     fn learn(&self, nodes: &[pb::NodeInfo]) {

@@ -242,7 +242,8 @@ impl Range {
         let meta = meta.ok_or_else(|| invalid("no transaction"))?;
         let record =
             self.view.record(&meta.anchor, meta.id).map_err(|e| invalid(&e.to_string()))?;
-        let mut answer = self.leader.lookup(&meta, record.as_ref(), clock.monotonic())?;
+        let mut answer =
+            self.leader.lookup(&meta, record.as_ref(), clock.monotonic(), |_| false)?;
         self.leader.push((&meta, record.as_ref()), Timestamp(lookup.push_to), &mut answer);
         Ok(Body::Lookup(answer))
     }

@@ -186,6 +186,7 @@ async fn prepare_by_hand(kv: &Arc<KvClient>, id: u128, keys: &[&'static str]) ->
         txn_id: TxnId(id).to_bytes(),
         anchor: all[0].clone(),
         commit_start: kv.clock().now().0,
+        epoch: kv.epochs().newest().to_pb(),
     };
     let read_at = kv.clock().now().0;
     let mut greatest = Timestamp::ZERO;
@@ -207,6 +208,7 @@ async fn prepare_by_hand(kv: &Arc<KvClient>, id: u128, keys: &[&'static str]) ->
             keys: if at_anchor { all.clone() } else { Vec::new() },
             lock_owner: Bytes::new(),
             who: None,
+            admit_until: 0,
         });
         let request = Outgoing { key: key.clone(), body };
         match kv.sender().settle(request, ATTEMPT_TIMEOUT).await.unwrap() {
@@ -235,17 +237,16 @@ async fn prepares_for_one_node_share_a_call() {
 /// one.
 #[tokio::test]
 async fn what_a_dead_coordinator_left_is_finished_by_a_sweep() {
-    let physical = TestClock::new();
-    let clock = node_clock(physical.clone());
-    let (node, kv) = cluster_of(clock.clone(), clock);
+    let (node, kv) = cluster();
     node.split(b"m");
+    let coordinator = node.epochs.register(7);
     prepare_by_hand(&kv, 7, &["a", "z"]).await;
     assert_eq!(node.leftovers().len(), 3, "a record and two locks");
     kv.clean_up(node.leftovers()).await;
     assert_eq!(node.locks(), 2, "it may be alive");
     let asked = node.log.lock().iter().filter(|name| **name == "lookup").count();
     assert_eq!(asked, 1, "for all of its locks");
-    physical.advance(TXN_TTL);
+    drop(coordinator);
     kv.clean_up(node.leftovers()).await;
     assert_eq!((node.locks(), node.leftovers()), (0, Vec::new()));
     assert_eq!(read(&kv, "z").await, Some(Bytes::from("left")));

@@ -53,11 +53,11 @@ async fn a_commit_that_is_only_prepared_is_recovered() {
     node.split(b"m");
     let silences_coordinator = |body: &Body| match body {
         Body::Verdict(verdict) if !verdict.resolve.is_empty() => FaultKind::LoseRequest,
-        Body::Heartbeat(_) => FaultKind::LoseRequest,
         _ => FaultKind::Pass,
     };
     node.set_fault(Some(Box::new(silences_coordinator)));
     let ticket = new_ticket(&kv).await;
     assert_eq!(commit(&kv, &ticket, 0).await, Ok(Committed::InRanges));
+    node.begin_next_epoch();
     assert_eq!(kv.redeem(&ticket).await, Fate::Committed(RESULT));
 }

@@ -99,6 +99,7 @@ impl Txn {
             lock_sequence,
             session: self.current.info.session,
             work: Some(work),
+            epoch: self.locks.epoch().to_pb(),
         })
     }
 

@@ -12,7 +12,7 @@ use crate::config::FORMAT_TIMEOUT_WHILE_SILENT;
 
 /// A feature, and the first release that has it. No node of a cluster with that feature is older,
 /// so none needs to be asked.
-const FIRST_WITH: (Feature, Release) = (Feature::CatalogLevel, Release([0, 16, 0]));
+const FIRST_WITH: (Feature, Release) = (Feature::Epochs, Release([0, 17, 0]));
 
 /// Why a node may lack the functions of a release, and what to do about it.
 fn obstacle(status: Option<&pb::StatusResponse>, release: Release) -> Option<&'static str> {

@@ -10,12 +10,13 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{node_request, node_response};
 use quorate_proto::{CallError, NodeId};
 
-use crate::config::{ROLL_CALL_FENCE_GRACE, ROLL_CALL_FENCE_INTERVAL, ROLL_CALL_RETRY_PAUSE};
+use crate::before_epochs::ROLL_CALL_FENCE_INTERVAL;
+use crate::config::{ROLL_CALL_FENCE_GRACE, ROLL_CALL_RETRY_PAUSE};
 
 /// When a roll call does without a silent node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Excuse {
-    /// Once it is fenced off, so that its sessions commit nothing (rule N5).
+    /// Once its epoch has ended, so that its sessions begin nothing (rule E7).
     Fenced,
     /// Also while the cluster counts it as down, though its sessions may resume (rule L10).
     Down,
@@ -107,11 +108,21 @@ async fn down(kv: &KvClient, node: NodeId) {
     }
 }
 
+/// What is known here only tells when to look. The node may have begun another epoch.
 async fn fenced(kv: &KvClient, node: NodeId) {
-    let was_unfenced = kv.table_locks.was_unfenced(node);
-    let first = if was_unfenced { ROLL_CALL_FENCE_INTERVAL } else { ROLL_CALL_FENCE_GRACE };
-    runtime::pause(first).await;
-    while !kv.table_locks.is_fenced_off(node).await {
-        runtime::pause(ROLL_CALL_FENCE_INTERVAL).await;
+    let mut was_unfenced = kv.table_locks.was_unfenced(node);
+    loop {
+        match kv.epochs().state(node).and_then(|state| state.live()) {
+            Some(epoch) => kv.epochs().ended(epoch).await,
+            None if was_unfenced && kv.epochs().newest().is_none() => {
+                runtime::pause(ROLL_CALL_FENCE_INTERVAL).await;
+            }
+            None => runtime::pause(ROLL_CALL_FENCE_GRACE).await,
+        }
+        if kv.table_locks.is_fenced_off(node).await {
+            return;
+        }
+        was_unfenced = true;
+        runtime::pause(ROLL_CALL_RETRY_PAUSE).await;
     }
 }

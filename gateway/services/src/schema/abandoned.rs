@@ -3,8 +3,8 @@
 //! rolled back.
 //!
 //! Both actions are always safe: two builders write the same entries, and a builder whose change
-//! was rolled back finds out when it tries to finish. So it suffices to ask all gateways whether
-//! they are building, and to assume after a while that a silent node is not.
+//! was rolled back finds out when it tries to finish. So it suffices to ask the live epochs
+//! whether they are building.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,33 +50,42 @@ impl SchemaChanger {
     pub async fn check_abandoned(self: &Arc<Self>, orphans: &mut Orphans) {
         let catalog = self.catalog.current();
         let tables = catalog.linked_tables(Link::Unfinished);
-        let under_way: Vec<Work> = tables.flat_map(|table| under_way(table)).collect();
-        orphans.retain(|work, _| under_way.contains(work));
+        let under_way = Vec::from_iter(
+            tables.flat_map(|table| under_way(table).into_iter().map(move |work| (table, work))),
+        );
+        orphans.retain(|seen, _| under_way.iter().any(|(_, work)| work == seen));
         let now = self.kv.clock().monotonic();
-        for work in under_way {
+        for (table, work) in under_way {
             let since = orphans.entry(work).or_insert(now);
             let state = self.index_state(work);
             let is_due = now.saturating_sub(*since) >= ABANDONED_AFTER;
-            let is_silent =
-                async || is_due && self.builds.is_built(work.table()).await != Some(true);
-            if state.is_some_and(|state| state == IndexState::WriteOnly || !state.gets_entries()) {
-                if is_silent().await {
-                    self.resume(work);
-                }
+            // Work that blocks writers is registered before it is stored. Other work can wait.
+            if !is_due && state.is_some_and(|state| state != IndexState::Building) {
                 continue;
             }
-            // Writers wait for a hold, and little work is lost with it.
-            let is_abandoned = match work {
-                Work::Held(_) => is_silent().await,
-                Work::Table(..) | Work::Index(..) => {
-                    self.builds.is_abandoned(work.table(), since).await
+            let is_resumed =
+                state.is_some_and(|state| state == IndexState::WriteOnly || !state.gets_entries());
+            let is_abandoned = match self.builds.is_denied(table.id).await {
+                Some(is_denied) => is_denied && self.is_unchanged(table).await,
+                // Without epochs, a silent node is outwaited only if much work would be lost.
+                None if is_resumed || matches!(work, Work::Held(_)) => {
+                    is_due && self.builds.is_built(table.id).await != Some(true)
                 }
+                None => self.builds.is_abandoned(table.id, since).await,
             };
-            if is_abandoned {
+            if is_abandoned && is_resumed {
+                self.resume(work);
+            } else if is_abandoned {
                 tracing::warn!(?work, "takes back an abandoned change of a table");
                 self.roll_back(work).await;
             }
         }
+    }
+
+    /// Whether a table is still as it was seen. If not, its builder may have just finished.
+    async fn is_unchanged(&self, seen: &TableDef) -> bool {
+        let Ok(catalog) = self.catalog.refresh().await else { return false };
+        catalog.table_by_id(seen.id).is_some_and(|table| **table == *seen)
     }
 
     /// Resumes an index build, starting with the barrier for the current version (rule D1).

@@ -1,30 +1,21 @@
 //! The barrier of a schema change. Once it completes, no transaction that uses an older catalog
-//! commits on any gateway.
+//! commits on any gateway (rule E9).
 //!
 //! # Step by step
-//! 1. After the change has committed, the list of nodes is read from the meta range. A node that
-//!    joins later reads a catalog that has the change.
-//! 2. Each node is asked to adopt the newer catalog and to answer when no older transaction can
-//!    commit. The nodes of the previous list are asked while the new one is read.
-//! 3. For nodes that do not answer: [`CATALOG_LEASE`] after the change, no commit begins with the
-//!    older catalog. Commits that began earlier, and may still be in some log, started below the
-//!    clock at that time. Every range refuses them once its transaction floor is raised to that
-//!    reading (rule P6), which is done only after all other earlier commits are past their retry
-//!    deadlines. A range that is not available then is left for later (`floors`).
+//! 1. After the change has committed, the epochs of all nodes are read from the meta range. An
+//!    epoch that begins later reads a catalog that has the change.
+//! 2. The holder of each live epoch is asked to adopt the newer catalog, and to answer when no
+//!    older transaction can commit. That is repeated until it answers, or the epoch has ended. The
+//! nodes of the previous list are asked while the new one is read.
+//! 3. The epochs that have ended are fenced (`floors`), once for the whole cluster.
 //!
-//! Step 3 runs once for a node that stays away or has left: the node is marked beforehand, and is
-//! not asked while the mark exists (`fencing`). The cluster also takes that step on its own when a
-//! node has been silent for a while. A node that stops cleanly needs no such step (rule N12).
-//!
-//! A pause alone would not suffice in step 3: an entry of a partitioned leader can be applied
-//! whenever its range regains a majority, however late.
+//! A gateway from before epochs is asked once, and else fenced off by time (`before_epochs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -33,33 +24,53 @@ use quorate_kvclient::table_locks::{Grantors, LockHost, MissedFence, TableLock};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
-use quorate_proto::{NodeId, Timestamp, pb};
-use quorate_txn::config::{ATTEMPT_TIMEOUT, TXN_FLOOR_LAG_MIN};
+use quorate_proto::pb::epoch_request::Step;
+use quorate_proto::pb::{node_request, node_response};
+use quorate_proto::{NodeEpoch, NodeId, Timestamp, pb};
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::{keys, long_leases};
+use quorate_txn::long_leases;
 
+use super::before_epochs;
 use super::catalog::CatalogStore;
 use super::fencing::{self, Fences};
 use super::floors::{self, Disturbed};
+use crate::before_epochs::FENCE_AFTER;
 use crate::cluster::{Cluster, removed_nodes};
-use crate::config::{BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER};
-
-/// The assumed bound on the drift between monotonic clocks, in percent.
-const DRIFT_PERCENT: u32 = 10;
+use crate::config::{
+    ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, BARRIER_POLL_INTERVAL, BARRIER_TIMEOUT,
+};
 
 /// Runs barriers on all gateways, and fences off those that do not answer.
 pub struct Barrier {
     kv: Arc<KvClient>,
     catalog: Arc<CatalogStore>,
     cluster: Arc<Cluster>,
-    /// Removed nodes whose last commits every range already refuses.
+    /// Held while epochs are fenced: the ends that this gateway has fenced, by node.
+    turn: tokio::sync::Mutex<BTreeMap<u64, u64>>,
+    /// Removed nodes from before epochs whose last commits every range already refuses.
     fenced: Mutex<BTreeSet<NodeId>>,
-    /// The nodes that a table lock is having fenced off.
+    /// The nodes from before epochs that a table lock is having fenced off.
     fencing: Mutex<BTreeSet<NodeId>>,
     /// The members that were not fenced off when they were last listed.
     last_members: Mutex<BTreeSet<NodeId>>,
     /// Some range lacked its fence at the last look.
     has_missed: AtomicBool,
+}
+
+/// The outcome of steps 1 and 2.
+struct Asked {
+    /// The list of step 1.
+    listed: Grantors,
+    /// The gateways from before epochs that have left, or have not answered.
+    silent: BTreeSet<NodeId>,
+    /// An epoch of the list has ended without an answer.
+    has_lost_epoch: bool,
+}
+
+/// Whether a node's gateway is judged in the old way. Once the cluster has epochs, a node without a
+/// row holds nothing.
+fn is_before_epochs(states: &[pb::EpochState], node: NodeId) -> bool {
+    states.is_empty() || states.iter().any(|row| row.node_id == node.0 && row.is_before_epochs())
 }
 
 impl Barrier {
@@ -72,6 +83,7 @@ impl Barrier {
             kv: kv.clone(),
             catalog: catalog.clone(),
             cluster: cluster.clone(),
+            turn: tokio::sync::Mutex::default(),
             fenced: Mutex::default(),
             fencing: Mutex::default(),
             last_members: Mutex::default(),
@@ -82,47 +94,135 @@ impl Barrier {
     }
 
     /// Lists the gateways that are not fenced off.
-    async fn unfenced(&self) -> Result<(Grantors, pb::ReportResponse), SqlError> {
-        // Read first: a node joins these after the spans that its fence has missed are stored.
+    async fn unfenced(&self) -> Result<Grantors, SqlError> {
+        // Read first: a fence is confirmed after the spans that it has missed are stored.
         let fenced_here = self.fenced.lock().clone();
-        let (report, Fences { nodes: fenced, missed, .. }) =
+        let known = self.kv.epochs().states();
+        let (report, mut fences) =
             futures::try_join!(self.cluster.report(), fencing::fences(&self.kv))?;
-        let removed = &(&removed_nodes(&report) - &fenced_here) - &fenced;
-        let members = &self.cluster.adopt_members(&report) - &fenced;
+        self.kv.epochs().learn(&report.epochs);
+        let was_known = |row: &pb::EpochState| {
+            let is_same =
+                |of: &pb::EpochState| of.node_id == row.node_id && of.fenced >= row.fenced;
+            row.fenced == 0 || known.iter().any(is_same)
+        };
+        if !report.epochs.iter().all(was_known) {
+            fences = Box::pin(fencing::fences(&self.kv)).await?;
+        }
+        let Fences { nodes: fenced, missed, .. } = fences;
+        let mut removed = &(&removed_nodes(&report) - &fenced_here) - &fenced;
+        let mut members = &self.cluster.adopt_members(&report) - &fenced;
+        removed.retain(|node| is_before_epochs(&report.epochs, *node));
+        members.retain(|node| is_before_epochs(&report.epochs, *node));
+        members.extend(report.epochs.iter().filter_map(|row| Some(row.live()?.node)));
         self.last_members.lock().clone_from(&members);
         self.has_missed.store(!missed.is_empty(), Ordering::Relaxed);
         let all_time = report.nodes.len().max(members.len());
-        Ok((Grantors { members, removed, all_time, missed }, report))
+        Ok(Grantors { members, removed, epochs: report.epochs, all_time, missed })
     }
 
-    /// Steps 1 and 2. Returns the gateways that have not answered, and what earlier fences missed.
-    async fn ask_all(
-        &self,
-        version: u64,
-    ) -> Result<(BTreeSet<NodeId>, Vec<MissedFence>, pb::ReportResponse), SqlError> {
-        let (delta, expected) = (self.catalog.delta_of(version), self.last_members());
-        let ask = |node: &NodeId| self.barrier_at(*node, version, delta.clone());
-        let mut asked: FuturesUnordered<_> = expected.iter().map(ask).collect();
-        let (mut answers, mut listing) = (BTreeMap::new(), Box::pin(self.unfenced()));
-        let (Grantors { members, removed: mut silent, missed, .. }, report) = loop {
+    /// Steps 1 and 2.
+    async fn ask_all(&self, request: &pb::BarrierRequest) -> Result<Asked, SqlError> {
+        let epochs = self.kv.epochs();
+        let mut changes = epochs.changes();
+        let mut overdue_at = self.kv.clock().monotonic() + BARRIER_TIMEOUT;
+        // A gateway has read its own change.
+        let excused = self.cluster.connector().this_node().filter(|_| request.reads_catalog);
+        let mut pending = self.last_members();
+        pending.retain(|node| Some(*node) != excused);
+        let mut asked = FuturesUnordered::new();
+        for node in &pending {
+            asked.push(self.barrier_at(*node, request, false));
+        }
+        let mut answers = BTreeMap::new();
+        let mut listing = Box::pin(self.unfenced());
+        let listed = loop {
             tokio::select! {
                 biased;
                 listed = &mut listing => break listed?,
-                Some((node, has_answered)) = asked.next() => answers.insert(node, has_answered),
-            };
+                Some((node, epoch)) = asked.next() => {
+                    pending.remove(&node);
+                    answers.insert(node, epoch);
+                }
+            }
         };
-        asked.extend(members.difference(&expected).map(ask));
-        while members.iter().any(|node| !answers.contains_key(node)) {
-            answers.extend(asked.next().await);
+        let mut open = BTreeMap::from_iter(listed.members.iter().map(|at| (*at, NodeEpoch::NONE)));
+        open.extend(listed.epochs.iter().filter_map(|row| row.live()).map(|of| (of.node, of)));
+        open.retain(|node, _| Some(*node) != excused);
+        let mut outcome = Asked { silent: listed.removed.clone(), listed, has_lost_epoch: false };
+        loop {
+            open.retain(|node, epoch| match answers.get(node) {
+                Some(answered) if *answered == Some(epoch.number) => false,
+                Some(_) if epoch.is_none() => {
+                    outcome.silent.insert(*node);
+                    false
+                }
+                _ if epochs.has_ended(*epoch) => {
+                    outcome.has_lost_epoch = true;
+                    false
+                }
+                _ => true,
+            });
+            if open.is_empty() {
+                return Ok(outcome);
+            }
+            for node in open.keys() {
+                if pending.insert(*node) {
+                    asked.push(self.barrier_at(*node, request, answers.contains_key(node)));
+                }
+            }
+            tokio::select! {
+                biased;
+                () = runtime::pause(overdue_at.saturating_sub(self.kv.clock().monotonic())) => {
+                    Box::pin(self.have_ended(&open)).await?;
+                    overdue_at = self.kv.clock().monotonic() + ANNOUNCE_RETRY_PAUSE;
+                }
+                Some((node, epoch)) = asked.next() => {
+                    pending.remove(&node);
+                    answers.insert(node, epoch);
+                }
+                Ok(()) = changes.changed() => {}
+            }
         }
-        silent.extend(members.iter().filter(|node| !answers[node]));
-        if silent.is_empty() {
-            return Ok((silent, missed, report));
+    }
+
+    /// Asks a node once. Returns it with the number of the epoch that has answered, if any.
+    async fn barrier_at(
+        &self,
+        node: NodeId,
+        request: &pb::BarrierRequest,
+        is_repeated: bool,
+    ) -> (NodeId, Option<u64>) {
+        if is_repeated {
+            runtime::pause(BARRIER_POLL_INTERVAL).await;
         }
-        // Rule N12: a node may have stopped between the list and the question.
-        let (Grantors { members, removed, missed, .. }, _) = Box::pin(self.unfenced()).await?;
-        silent.retain(|node| members.contains(node) || removed.contains(node));
-        Ok((silent, missed, report))
+        let epochs = self.kv.epochs();
+        let answer = self.cluster.ask_barrier(node, request.clone());
+        let answer = match epochs.state(node).is_some_and(|row| !row.is_before_epochs()) {
+            true => epochs.while_reached(node, answer).await.flatten(),
+            false => answer.await,
+        };
+        let answer = answer.filter(|answer| answer.catalog_version >= request.catalog_version);
+        (node, answer.map(|answer| answer.epoch))
+    }
+
+    /// Asks the meta range's leader not to renew the epochs of nodes that answer no barrier.
+    async fn have_ended(&self, open: &BTreeMap<NodeId, NodeEpoch>) -> Result<(), SqlError> {
+        for epoch in open.values() {
+            if !epoch.is_none() {
+                tracing::warn!(%epoch, "a gateway does not answer a barrier: its epoch is ended");
+                self.take_step(epoch.node.0, Step::End(epoch.number)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn take_step(&self, node_id: u64, step: Step) -> Result<(), SqlError> {
+        let request = node_request::Body::Epoch(pb::EpochRequest { node_id, step: Some(step) });
+        if let node_response::Body::Epoch(answer) = self.cluster.ask_any_node(request).await? {
+            self.kv.epochs().learn(&answer.states);
+        }
+        Ok(())
     }
 
     /// Waits until no gateway can commit a transaction that uses an older catalog.
@@ -135,74 +235,101 @@ impl Barrier {
         version: u64,
         disturbed: Disturbed<'_>,
     ) -> Result<(), SqlError> {
+        let delta = self.catalog.delta_of(version);
+        let request = pb::BarrierRequest { catalog_version: version, delta, ..Default::default() };
+        let is_old = self.kv.epochs().newest().is_none();
         let here =
             async { Ok(runtime::within(BARRIER_TIMEOUT, self.catalog.barrier(version)).await) };
-        let ((silent, mut missed, report), here) = futures::try_join!(self.ask_all(version), here)?;
+        let (Asked { mut listed, mut silent, has_lost_epoch }, here) =
+            futures::try_join!(Box::pin(self.ask_all(&request)), here)?;
+        if has_lost_epoch || !silent.is_empty() {
+            // A silent gateway may have stopped cleanly (rule N12), or have begun its first epoch.
+            listed = Box::pin(self.unfenced()).await?;
+            silent.retain(|node| {
+                is_before_epochs(&listed.epochs, *node)
+                    && (listed.members.contains(node) || listed.removed.contains(node))
+            });
+        }
+        if listed.epochs.iter().any(|row| row.needs_fence())
+            && !Bug::EndedTakenForFenced.is_injected()
+        {
+            Box::pin(self.fence_epochs(&listed.epochs)).await?;
+            listed.missed = Box::pin(fencing::fences(&self.kv)).await?.missed;
+        }
         let here = matches!(here, Some(Ok(adopted)) if adopted >= version);
-        if !here || !silent.is_empty() {
+        if is_old && !here || !silent.is_empty() {
             tracing::warn!(
                 version,
                 "a gateway does not answer: the change waits and fences it off"
             );
-            missed.extend(self.fence_off(&silent, &report).await?);
+            listed.missed.extend(Box::pin(self.fence_off(&silent, &listed.removed)).await?);
         }
-        floors::make_up_for_needed((&self.kv, &self.catalog.current()), &missed, disturbed).await
+        let catalog = self.catalog.current();
+        floors::make_up_for_needed((&self.kv, &catalog), &listed.missed, disturbed).await
     }
 
     /// Waits until every gateway has read a change that keeps the catalog's version, or cannot use
     /// its copy any more. Old transactions may go on, so none is fenced off.
     pub(crate) async fn wait_until_read(&self) {
-        let lease = long_leases::lease(CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100);
-        let ask = async |node: NodeId| {
-            let request = pb::BarrierRequest { reads_catalog: true, ..Default::default() };
-            self.cluster.ask_barrier(node, request).await.is_some()
-        };
-        let ask_all = async {
-            let have_read = match self.unfenced().await {
-                Ok((Grantors { members, removed, .. }, _)) if removed.is_empty() => {
-                    let here = self.cluster.connector().this_node();
-                    let others = members.into_iter().filter(|node| Some(*node) != here);
-                    !futures::future::join_all(others.map(ask)).await.contains(&false)
+        let request = pb::BarrierRequest { reads_catalog: true, ..Default::default() };
+        let all_have_read = async {
+            loop {
+                match self.ask_all(&request).await {
+                    Ok(asked) if asked.silent.is_empty() => return,
+                    Ok(_) => return runtime::pause(before_epochs::longest_lease()).await,
+                    Err(_) => runtime::pause(ANNOUNCE_RETRY_PAUSE).await,
                 }
-                _ => false,
-            };
-            if !have_read {
-                std::future::pending::<()>().await;
             }
         };
-        runtime::within(lease, ask_all).await;
+        let limit = match self.kv.epochs().states().is_empty() {
+            true => before_epochs::longest_lease(),
+            false => long_leases::lease(ANNOUNCE_TIMEOUT),
+        };
+        runtime::within(limit, Box::pin(all_have_read)).await;
     }
 
-    /// Step 3. Marks only spare later changes the wait, so fencing proceeds even if they cannot be
-    /// written. Returns the spans that it has not reached.
+    /// Step 3, for these rows of a report.
+    async fn fence_epochs(&self, states: &[pb::EpochState]) -> Result<(), SqlError> {
+        let mut done = self.turn.lock().await;
+        let mut ended = states.to_vec();
+        // Not by the rows that rounds have brought, which may be from before a recovery (rule U1).
+        ended.retain(|row| row.needs_fence() && done.get(&row.node_id) < Some(&row.ended));
+        let Some(after) = ended.iter().map(|row| row.admitted_until).max() else { return Ok(()) };
+        let all = floors::all_keys(Timestamp(after));
+        let missed = floors::fence_by_deadline(&self.kv, all, |_: &MissedFence| true).await;
+        let missed = fencing::note_missed(&self.kv, missed).await?;
+        self.has_missed.fetch_or(!missed.is_empty(), Ordering::Relaxed);
+        for row in ended {
+            self.take_step(row.node_id, Step::Fenced(row.ended)).await?;
+            done.insert(row.node_id, row.ended);
+        }
+        Ok(())
+    }
+
+    /// Fences off gateways from before epochs. Returns the spans that it has not reached.
     async fn fence_off(
         &self,
         silent: &BTreeSet<NodeId>,
-        report: &pb::ReportResponse,
+        removed: &BTreeSet<NodeId>,
     ) -> Result<Vec<MissedFence>, SqlError> {
         self.last_members.lock().retain(|node| !silent.contains(node));
-        let marks = fencing::mark(&self.kv, silent).await.unwrap_or_default();
-        let clock = self.kv.clock();
-        let lease = long_leases::lease(CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100);
-        runtime::pause(lease + clock.max_offset()).await;
-        let floor = clock.now();
-        runtime::pause(TXN_FLOOR_LAG_MIN + clock.max_offset()).await;
-        let missed = self.fence(floor).await?;
-        self.fenced.lock().extend(removed_nodes(report));
-        if let Err(error) = fencing::confirm(&self.kv, &marks).await {
-            tracing::debug!(%error, "silent gateways will be fenced off once more");
-        }
+        let missed = before_epochs::fence_off(&self.kv, silent).await?;
+        self.has_missed.fetch_or(!missed.is_empty(), Ordering::Relaxed);
+        self.fenced.lock().extend(removed);
         Ok(missed)
     }
 
-    /// Fences off silent nodes before a schema change has to wait for that.
+    /// Fences ended epochs, silent nodes and missed spans before a schema change has to do that.
     pub async fn fence_silent_nodes(&self) -> Result<(), SqlError> {
         let report = self.cluster.report().await?;
+        self.fence_epochs(&report.epochs).await?;
         let limit = long_leases::lease(FENCE_AFTER);
+        let removed = removed_nodes(&report);
         let silent =
             report.loads.iter().filter(|load| Duration::from_millis(load.silent_ms) >= limit);
-        let silent: BTreeSet<_> =
-            silent.map(|load| NodeId(load.node_id)).chain(removed_nodes(&report)).collect();
+        let mut silent = BTreeSet::from_iter(silent.map(|load| NodeId(load.node_id)));
+        silent.extend(&removed);
+        silent.retain(|node| is_before_epochs(&report.epochs, *node));
         if silent.is_empty() && !self.has_missed.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -210,42 +337,17 @@ impl Barrier {
         self.has_missed.store(!missed.is_empty(), Ordering::Relaxed);
         let silent = &silent - &nodes;
         if !silent.is_empty() {
-            return self.fence_off(&silent, &report).await.map(drop);
+            return self.fence_off(&silent, &removed).await.map(drop);
         }
-        let attempts = missed.iter().map(|missed| floors::make_up_for(&self.kv, missed));
+        let attempts = missed.iter().map(|missed| floors::make_up_for(&self.kv, missed, &|_| true));
         futures::future::join_all(attempts).await.into_iter().collect()
-    }
-
-    /// Returns the node, and whether it has answered.
-    async fn barrier_at(
-        &self,
-        node: NodeId,
-        version: u64,
-        delta: Option<pb::CatalogDelta>,
-    ) -> (NodeId, bool) {
-        let request = pb::BarrierRequest { catalog_version: version, delta, ..Default::default() };
-        let answer = self.cluster.ask_barrier(node, request).await;
-        (node, answer.is_some_and(|answer| answer.catalog_version >= version))
-    }
-
-    /// Makes every range of the database refuse commits that started below `floor`, or records the
-    /// spans of those that are not available.
-    async fn fence(&self, floor: Timestamp) -> Result<Vec<MissedFence>, SqlError> {
-        let all =
-            MissedFence { start: Bytes::from_static(keys::DB_START), end: Bytes::new(), floor };
-        let missed = floors::raise(&self.kv, &all, ATTEMPT_TIMEOUT).await?;
-        let missed = Vec::from_iter(missed.into_iter().map(|(fence, _)| fence));
-        let missed = if Bug::MissedFencesForgotten.is_injected() { Vec::new() } else { missed };
-        fencing::note_missed(&self.kv, &missed).await?;
-        self.has_missed.fetch_or(!missed.is_empty(), Ordering::Relaxed);
-        Ok(missed)
     }
 }
 
 #[async_trait::async_trait]
 impl LockHost for Barrier {
     async fn grantors(&self) -> Result<Grantors, SqlError> {
-        let (grantors, _) = self.unfenced().await?;
+        let grantors = self.unfenced().await?;
         if self
             .cluster
             .connector()
@@ -268,13 +370,24 @@ impl LockHost for Barrier {
         }
         tracing::warn!(node = node.0, "a gateway does not answer: a table lock fences it off");
         runtime::spawn_if_running(async move {
-            let fence =
-                async { self.fence_off(&[node].into(), &self.cluster.report().await?).await };
+            let fence = async {
+                let report = self.cluster.report().await?;
+                if !is_before_epochs(&report.epochs, node) {
+                    return self.fence_epochs(&report.epochs).await;
+                }
+                self.fence_off(&[node].into(), &removed_nodes(&report)).await.map(drop)
+            };
             if let Err(error) = fence.await {
                 tracing::debug!(%error, "the gateway is fenced off later");
             }
             self.fencing.lock().remove(&node);
         });
+    }
+
+    async fn fence(&self, node: NodeId) -> Result<(), SqlError> {
+        let mut states = self.cluster.report().await?.epochs;
+        states.retain(|row| row.node_id == node.0);
+        self.fence_epochs(&states).await
     }
 
     async fn fence_missed(

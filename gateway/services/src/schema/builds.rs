@@ -2,12 +2,16 @@
 //! builds, restores, scheduled backups and temporary schemas, each under the id of its object.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{Either, join_all, select};
 use parking_lot::Mutex;
 use quorate_kvclient::KvClient;
 use quorate_planner::catalog::ObjectId;
+use quorate_proto::{NodeEpoch, pb};
+use quorate_txn::injected_bugs::Bug;
 
 use super::fencing;
 use crate::cluster::Cluster;
@@ -57,8 +61,33 @@ impl Builds {
         self.running.lock().keys().copied().collect()
     }
 
+    /// Whether each live epoch denies that it works on a table, or ends first (rule J1). `None` if
+    /// some member has no epochs yet, or the cluster does not answer.
+    pub(crate) async fn is_denied(&self, table: ObjectId) -> Option<bool> {
+        let report = self.cluster.report().await.ok()?;
+        if report.epochs.is_empty() || report.epochs.iter().any(pb::EpochState::is_before_epochs) {
+            return None;
+        }
+        self.cluster.adopt_members(&report);
+        let denies = async |epoch: NodeEpoch| {
+            let asked = pin!(self.cluster.ask_barrier(epoch.node, pb::BarrierRequest::default()));
+            let ended = pin!(self.kv.epochs().ended(epoch));
+            match select(asked, ended).await {
+                Either::Left((answer, _)) => answer.is_some_and(|answer| {
+                    answer.epoch == epoch.number && !answer.building_tables.contains(&table.0)
+                }),
+                Either::Right(_) => true,
+            }
+        };
+        let live = Vec::from_iter(report.epochs.iter().filter_map(pb::EpochState::live));
+        let denials = join_all(live.into_iter().map(denies)).await;
+        let is_here = self.tables().contains(&table);
+        Some(Bug::LiveWorkAbandoned.is_injected() || !is_here && !denials.contains(&false))
+    }
+
     /// Whether no gateway works on this id any more. `since` is the time from which it has been
-    /// seen without a builder.
+    /// seen without a builder. This outwaits a stalled node, because its sessions outlive its
+    /// epoch, and nobody waits for their temporary tables, their restores or a backup.
     pub async fn is_abandoned(&self, table: ObjectId, since: &mut Duration) -> bool {
         let now = self.kv.clock().monotonic();
         let seen_for = now.saturating_sub(*since);
@@ -78,11 +107,12 @@ impl Builds {
     /// Whether any gateway works on this id; `None` if none reports it but some do not answer.
     pub(crate) async fn is_built(&self, table: ObjectId) -> Option<bool> {
         let nodes = self.cluster.members().await.ok()?;
-        let asked = nodes.iter().copied().map(|node| {
-            self.cluster.ask_barrier(node, quorate_proto::pb::BarrierRequest::default())
-        });
-        let answers = futures::future::join_all(asked).await;
-        let builds = |answer: &Option<quorate_proto::pb::BarrierResponse>| {
+        let asked = nodes
+            .iter()
+            .copied()
+            .map(|node| self.cluster.ask_barrier(node, pb::BarrierRequest::default()));
+        let answers = join_all(asked).await;
+        let builds = |answer: &Option<pb::BarrierResponse>| {
             answer.as_ref().is_some_and(|answer| answer.building_tables.contains(&table.0))
         };
         if self.tables().contains(&table) || answers.iter().any(builds) {

@@ -5,34 +5,32 @@
 //! new index. Such a change asks every gateway for a *barrier*: adopt the newer version, and answer
 //! when no transaction that is [pinned](super::pins) to an older one can commit writes or take
 //! another snapshot. An unreachable gateway loses those rights on its own, because a version is
-//! only valid for [`CATALOG_LEASE`] after it was last read as the newest.
+//! only valid with the liveness epoch in which it was read (rule E7).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use quorate_kvclient::copies::TableCopy;
+use quorate_kvclient::copies::{Lease, TableCopy};
 use quorate_kvclient::retry::retrying;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::{
     CatalogSnapshot, Link, TableDef, catalog_span, decode_version, version_key,
 };
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, Span, WriteOp};
-use quorate_proto::{NodeId, Placements, pb};
+use quorate_planner::kv::{KvTxn, Span};
+use quorate_proto::{NodeEpoch, Placements, pb};
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::keys::{SystemClass, table_prefix};
-use quorate_txn::long_leases;
+use quorate_txn::keys::table_prefix;
 use tokio::sync::Notify;
 
-use super::fencing::{FENCED, stop_key};
+use super::before_epochs;
 use super::past::PastCopies;
 use super::pin_table::PinTable;
 use super::reading::Committed;
 use crate::config::{
-    BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, FORMAT_POLL_INTERVAL, REPAIR_WINDOW,
-    UPGRADE_WAIT,
+    BARRIER_GRACE, BARRIER_POLL_INTERVAL, FORMAT_POLL_INTERVAL, REPAIR_WINDOW, UPGRADE_WAIT,
 };
 
 /// The catalog as this gateway knows it.
@@ -66,8 +64,8 @@ struct Refreshed {
     /// The start of the refresh.
     began: Duration,
     failed: Option<SqlError>,
-    /// The gateway has learnt the table locks of the others since it started or was fenced off.
-    knows_locks: bool,
+    /// The epoch in which the gateway has learnt the table locks of the others.
+    knows_locks: Option<NodeEpoch>,
 }
 
 /// Whether the copy of a table is valid in a catalog.
@@ -123,27 +121,27 @@ impl CatalogStore {
 
     /// Whether a catalog is the newest known here, and has its lease (rule R11).
     pub fn is_valid(&self, catalog: &Arc<CatalogSnapshot>) -> bool {
-        let now = self.kv.clock().monotonic();
         let pins = self.pins.lock();
-        Arc::ptr_eq(&pins.current.catalog, catalog) && pins.is_fresh(now)
+        Arc::ptr_eq(&pins.current.catalog, catalog) && pins.lease().is_valid(&self.kv)
     }
 
     /// Adopts a newer version that was not read. It inherits the lease: any change after it is
     /// also later than the read that has given the lease.
     pub(super) fn adopt_successor(&self, copy: Committed) {
         let mut pins = self.pins.lock();
+        let lease = pins.lease();
         if copy.catalog.version() > pins.current.catalog.version()
-            && let Some(good_until) = pins.fresh_until(self.kv.clock().monotonic())
+            && self.kv.clock().monotonic() < lease.until
         {
-            self.adopt(&mut pins, copy, good_until);
+            self.adopt(&mut pins, copy, lease);
         }
     }
 
     /// Adopts a catalog unless a newer one is known, and renews its lease. Within one version, the
     /// copy read last has the current storage parameters.
-    fn adopt(&self, pins: &mut PinTable, copy: Committed, good_until: Duration) {
-        if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
-            self.kv.copies.renew(|table_copy| is_valid(table_copy, &copy.catalog), good_until);
+    fn adopt(&self, pins: &mut PinTable, copy: Committed, lease: Lease) {
+        if pins.adopt(&copy, self.kv.clock().monotonic(), lease) {
+            self.kv.copies.renew(|table_copy| is_valid(table_copy, &copy.catalog), pins.lease());
             let has = |link| copy.catalog.linked(link).next().is_some();
             self.has_groups.store(has(Link::Sharded), Ordering::SeqCst);
             self.has_references.store(has(Link::Reference), Ordering::SeqCst);
@@ -161,7 +159,7 @@ impl CatalogStore {
     /// Serves the copy of a reference table, unless the table has changed since it was read.
     pub(super) fn serve(&self, copy: TableCopy) {
         let pins = self.pins.lock();
-        if !pins.is_given_up && is_valid(&copy, &pins.current.catalog) {
+        if is_valid(&copy, &pins.current.catalog) {
             self.kv.copies.insert(copy);
         }
     }
@@ -175,7 +173,7 @@ impl CatalogStore {
             let began = self.kv.clock().monotonic();
             // A schema change that commits between the reads makes them conflict.
             let knows_locks = tokio::sync::Mutex::new(&mut last.knows_locks);
-            let reload = || async { self.reload(began, &mut **knows_locks.lock().await).await };
+            let reload = || async { self.reload(&mut **knows_locks.lock().await).await };
             let failed = retrying(reload).await.err();
             (last.began, last.failed) = (began, failed);
         }
@@ -183,46 +181,49 @@ impl CatalogStore {
     }
 
     /// Returns when no statement begins with a copy from before the call: it is read again, or its
-    /// lease has ended.
-    pub async fn read_or_outwait(&self) {
+    /// lease is ended.
+    pub async fn read_or_end_lease(&self) {
         if self.refresh().await.is_err() {
-            runtime::pause(quorate_txn::long_leases::lease(CATALOG_LEASE)).await;
+            self.end_leases(&mut self.pins.lock());
         }
     }
 
-    async fn reload(&self, asked: Duration, knows_locks: &mut bool) -> Result<(), SqlError> {
+    fn end_leases(&self, pins: &mut PinTable) {
+        pins.end_leases();
+        self.kv.copies.renew(|_| true, pins.lease());
+    }
+
+    async fn reload(&self, knows_locks: &mut Option<NodeEpoch>) -> Result<(), SqlError> {
+        // A gateway that stops still reads for barriers, but gets no lease.
+        let is_given_up = || self.pins.lock().is_given_up;
+        let epoch =
+            if is_given_up() { self.kv.epochs().newest() } else { self.kv.valid_epoch().await? };
+        let lease = Lease { epoch, until: before_epochs::end_of_lease(&self.kv, epoch) };
         let mut copy = self.committed();
         let version_before = copy.catalog.version();
         loop {
             let txn = Txn::begin(self.kv.clone(), true);
             copy = copy.updated(&txn).await?;
-            let node = self.kv.sender().connector().this_node();
-            let mark = node.filter(|_| !Bug::AbsenceUnheeded.is_injected()).map(mark_key);
+            let mark = before_epochs::own_mark(&self.kv, epoch);
             let values = txn.get([version_key()].into_iter().chain(mark.clone()).collect()).await?;
             if decode_version(values[0].as_deref())? != copy.catalog.version() {
                 // A clock beyond its bound can put a commit below an earlier read.
                 copy = Committed::read(&txn).await?;
             }
             // Rule N12: this follows the read, so a gateway never removes the mark of its own stop.
-            if self.pins.lock().is_given_up {
+            if is_given_up() {
                 break;
             }
-            // Rule N5: while its mark exists, this gateway is not asked for barriers.
             if let Some((mark, value)) = mark.zip(values.last().cloned().flatten()) {
-                if value == FENCED {
-                    *knows_locks = false;
-                    self.kv.table_locks.wait_for_earlier_commits(Duration::ZERO);
-                }
-                txn.write(WriteOp::delete(stop_key(&mark)))?;
-                txn.write(WriteOp::delete(mark))?;
-                txn.commit_writes().await?;
-            } else if !*knows_locks {
+                knows_locks.take_if(|_| value == before_epochs::FENCED);
+                Box::pin(before_epochs::remove_mark(&txn, mark, value)).await?;
+            } else if *knows_locks != Some(epoch) {
                 // Rule W6: the owners have not asked it for their table locks either.
                 Box::pin(self.kv.learn_table_locks()).await?;
-                if self.pins.lock().is_loaded() {
+                if self.is_loaded() {
                     self.kv.table_locks.invalidate();
                 }
-                *knows_locks = true;
+                *knows_locks = Some(epoch);
             } else {
                 break;
             }
@@ -232,25 +233,28 @@ impl CatalogStore {
         if (version_before..pins.current.catalog.version()).contains(&copy.catalog.version()) {
             copy = pins.current.clone();
         }
-        self.adopt(&mut pins, copy, asked + long_leases::lease(CATALOG_LEASE));
+        self.adopt(&mut pins, copy, lease);
         Ok(())
     }
 
-    /// Ends the lease for good. Returns when no commit that began under it, or in an earlier
-    /// incarnation of the node, can be admitted any more (rule N12).
-    pub(super) async fn give_up_lease(&self) {
-        self.pins.lock().is_given_up = true;
-        self.kv.copies.renew(|_| false, Duration::ZERO);
-        // A running refresh may be removing an earlier mark.
-        drop(self.refreshing.lock().await);
-        while self.has_unsettled_commit() && !Bug::FencedBeforeSettled.is_injected() {
+    /// Ends the lease for good. Returns when no commit that began under it can be admitted any more
+    /// (rule N12).
+    pub async fn give_up_lease(&self) {
+        {
+            let mut pins = self.pins.lock();
+            pins.is_given_up = true;
+            self.end_leases(&mut pins);
+        }
+        while self.pins.lock().open.values().any(|pin| pin.is_committing)
+            && !Bug::FencedBeforeSettled.is_injected()
+        {
             runtime::pause(BARRIER_POLL_INTERVAL).await;
         }
     }
 
-    fn has_unsettled_commit(&self) -> bool {
-        self.kv.table_locks.awaits_earlier_commits()
-            || self.pins.lock().open.values().any(|pin| pin.is_committing)
+    /// Waits for the refresh that is running.
+    pub(super) async fn refreshed(&self) {
+        drop(self.refreshing.lock().await);
     }
 
     /// Whether the catalog has been read at least once.
@@ -302,7 +306,7 @@ impl CatalogStore {
 
     /// Whether transactions may commit with this copy now.
     pub fn is_fresh(&self) -> bool {
-        self.pins.lock().is_fresh(self.kv.clock().monotonic())
+        self.pins.lock().lease().is_valid(&self.kv)
     }
 
     /// The spans whose retention differs from the cluster's window, in key order and with their
@@ -365,11 +369,6 @@ impl CatalogStore {
     }
 }
 
-/// The key of a gateway's absence mark.
-pub(crate) fn mark_key(node: NodeId) -> bytes::Bytes {
-    quorate_txn::keys::system_key(SystemClass::AbsentGateways, &node.0.to_be_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -377,6 +376,7 @@ mod tests {
     use quorate_kvclient::statement_info::StatementInfo;
     use quorate_kvclient::testing::{TestClock, cluster_of, node_clock};
     use quorate_planner::error::SqlState;
+    use quorate_planner::kv::WriteOp;
 
     use super::*;
 
@@ -425,10 +425,10 @@ mod tests {
             pin.right().add_uses(&store.committed(), &[(ObjectId(7), TableMode::RowExclusive)])
         );
         write_all(&kv, vec![put_version(1)]).await.unwrap();
-        let (copy, now) = (store.committed(), kv.clock().monotonic());
-        let newer = copy.updated(&Txn::begin(kv.clone(), true)).await.unwrap();
-        let late = now + 2 * long_leases::lease(CATALOG_LEASE);
-        store.pins.lock().adopt(&newer, late, late);
+        let newer = store.committed().updated(&Txn::begin(kv.clone(), true)).await.unwrap();
+        let next =
+            Lease { epoch: NodeEpoch::new(quorate_proto::NodeId(1), 7), until: Duration::MAX };
+        store.pins.lock().adopt(&newer, kv.clock().monotonic(), next);
         let error = pin.right().refusal();
         assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
         assert!(error.message.contains("lost track of schema changes"), "{error}");

@@ -207,7 +207,8 @@ impl SchemaChanger {
         if let DdlOp::Index(IndexOp::Drop { names, .. }) = &op {
             self.withdraw(&operation, names, locker).await?;
         }
-        let (change, is_temporary) = self.commit_operation(&operation, locker.held()).await?;
+        let (change, is_temporary, _building) =
+            self.commit_operation(&operation, locker.held()).await?;
         self.sequences.invalidate_everywhere(&change.sequences).await;
         let notices = change.notices;
         if change.writes.is_empty() {

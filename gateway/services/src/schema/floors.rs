@@ -1,28 +1,29 @@
-//! Raises the transaction floors for a fence (rule P6). A range that is not available is fenced
-//! later, and holds up only the changes that depend on it (rule N9).
+//! Fences the ranges against the commits of an epoch that has ended (rule E9). A range that is not
+//! available is fenced later, and holds up only the changes that depend on it (rule N9).
+//!
+//! A pause alone would not suffice: an entry of a partitioned leader can be applied whenever its
+//! range regains a majority, however late.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
-use quorate_kvclient::KvClient;
-use quorate_kvclient::sender::Outgoing;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use quorate_kvclient::table_locks::MissedFence;
+use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
-use quorate_proto::pb::{self, range_request};
+use quorate_proto::pb::{self, node_request, node_response};
+use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
-use quorate_txn::keys::TABLE_TAG;
+use quorate_txn::injected_bugs::Bug;
+use quorate_txn::keys::{DB_START, TABLE_TAG};
 
-use super::fencing;
-
-/// Long enough to find the leader of a range that has one.
-const REROUTING_TIME: Duration = Duration::from_millis(500);
-/// The ranges that are fenced side by side, so that they share log writes.
-const RANGES_AT_ONCE: usize = 64;
+use super::{before_epochs, fencing};
+use crate::config::BARRIER_POLL_INTERVAL;
 
 /// What a barrier or a lock keeps old transactions away from.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +39,7 @@ impl Disturbed<'_> {
     pub(crate) const CATALOG: Self = Self::Tables(&[]);
 }
 
-fn unavailable(why: &str) -> SqlError {
+pub(super) fn unavailable(why: &str) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
         .with_detail(format!("Older transactions could not be fenced off: {why}."))
         .with_hint(
@@ -47,79 +48,101 @@ fn unavailable(why: &str) -> SqlError {
         )
 }
 
-/// The end of the range that holds a key, as far as it is known here.
-async fn end_of_range(kv: &KvClient, key: &[u8]) -> Result<Bytes, SqlError> {
-    let route = kv.sender().route(key).await.map_err(|e| unavailable(&e.to_string()))?;
-    Ok(route.range.end.clone())
+/// All keys of the database, to be fenced at this time.
+pub(super) fn all_keys(floor: Timestamp) -> MissedFence {
+    MissedFence {
+        start: Bytes::from_static(DB_START),
+        end: Bytes::new(),
+        floor,
+        has_deadlines: true,
+    }
+}
+
+/// What is left of some spans without others. All are in key order.
+fn without(gaps: Vec<MissedFence>, fenced: &[pb::Span]) -> Vec<MissedFence> {
+    let mut left = Vec::new();
+    for gap in gaps {
+        let mut rest = Some(gap);
+        for span in fenced {
+            let Some(gap) = rest.take_if(|gap| overlaps(gap, &span.start, &span.end)) else {
+                continue;
+            };
+            if gap.start < span.start {
+                left.push(MissedFence { end: span.start.clone(), ..gap.clone() });
+            }
+            rest = rest_of(&gap, &span.end);
+        }
+        left.extend(rest);
+    }
+    left
+}
+
+fn overlaps(gap: &MissedFence, start: &Bytes, end: &Bytes) -> bool {
+    (end.is_empty() || gap.start < *end) && (gap.end.is_empty() || *start < gap.end)
 }
 
 /// What is left of a span after the end of a range.
-fn rest_of(span: &MissedFence, after: &Bytes) -> Option<MissedFence> {
+pub(super) fn rest_of(span: &MissedFence, after: &Bytes) -> Option<MissedFence> {
     let goes_on = !after.is_empty() && (span.end.is_empty() || *after < span.end);
     goes_on.then(|| MissedFence { start: after.clone(), ..span.clone() })
 }
 
-/// Raises the floor of the first range of a span. Returns where that range ends, and the reason if
-/// it did not answer in time.
-async fn raise_first(
+/// Waits until the deadlines have passed, and then asks all nodes for the ranges that have applied
+/// their earlier proposals. Returns the parts of the span that no answer has covered in time, or
+/// earlier if none of them `matters`.
+pub(super) async fn fence_by_deadline(
     kv: &KvClient,
-    span: &MissedFence,
-    patience: Duration,
-) -> Result<(Bytes, Option<String>), SqlError> {
-    let raise = pb::RaiseSafePointRequest { safe_point: 0, txn_floor: span.floor.0 };
-    let body = range_request::Body::RaiseSafePoint(raise);
-    let raised = kv.sender().settle(Outgoing { key: span.start.clone(), body }, patience).await;
-    let failure = raised.err().map(|why| why.to_string());
-    // The range has confirmed this route, and a later split gives both halves the floor.
-    Ok((end_of_range(kv, &span.start).await?, failure))
-}
-
-/// Raises the floor of each range of a span. Returns the parts whose ranges did not answer in time,
-/// each with the reason.
-///
-/// # Errors
-/// A range cannot be located.
-pub(super) async fn raise(
-    kv: &KvClient,
-    span: &MissedFence,
-    mut patience: Duration,
-) -> Result<Vec<(MissedFence, String)>, SqlError> {
-    let mut left = vec![span.clone()];
-    let mut missed = Vec::new();
-    while !left.is_empty() {
-        // The known routes only divide the work. What a range does not confirm is left for later.
-        let mut parts = Vec::new();
-        while parts.len() < RANGES_AT_ONCE
-            && let Some(mut part) = left.pop()
-        {
-            let end = end_of_range(kv, &part.start).await?;
-            if let Some(rest) = rest_of(&part, &end) {
-                left.push(rest);
-                part.end = end;
-            }
-            parts.push(part);
+    span: MissedFence,
+    matters: impl Fn(&MissedFence) -> bool,
+) -> Vec<MissedFence> {
+    let after = if Bug::FenceTooEarly.is_injected() { Timestamp::ZERO } else { span.floor };
+    runtime::wait_until_passed(kv.clock(), after).await;
+    let ask = |node: NodeId, pause: Duration| async move {
+        if !pause.is_zero() {
+            runtime::pause(pause).await;
         }
-        let raising = join_all(parts.iter().map(|part| raise_first(kv, part, patience)));
-        let outcomes = raising.await;
-        for (part, outcome) in parts.into_iter().zip(outcomes) {
-            let (end, failure) = outcome?;
-            left.extend(rest_of(&part, &end));
-            if let Some(why) = failure {
-                missed.push((MissedFence { end, ..part }, why));
-                // The election of the others has had its time too.
-                patience = REROUTING_TIME;
-            }
+        let request = Some(node_request::Body::Fence(pb::FenceRequest { after: after.0 }));
+        let call = kv.sender().call(node, Vec::new(), request, ATTEMPT_TIMEOUT);
+        let reply = kv.epochs().while_reached(node, call).await.and_then(Result::ok);
+        match reply.and_then(|reply| reply.node?.body) {
+            Some(node_response::Body::Fence(answer)) => (node, answer.spans),
+            _ => (node, Vec::new()),
         }
+    };
+    let mut asked = FuturesUnordered::new();
+    for node in kv.sender().connector().nodes() {
+        asked.push(ask(node, Duration::ZERO));
     }
-    Ok(missed)
+    let mut gaps = vec![span];
+    let ends = kv.clock().monotonic() + ATTEMPT_TIMEOUT;
+    while gaps.iter().any(&matters)
+        && let Some(left) = ends.checked_sub(kv.clock().monotonic())
+        && let Some(Some((node, fenced))) = runtime::within(left, asked.next()).await
+    {
+        gaps = without(gaps, &fenced);
+        asked.push(ask(node, BARRIER_POLL_INTERVAL));
+    }
+    gaps
 }
 
 /// Fences a span that was missed.
 ///
 /// # Errors
-/// `57P03` if a range of it is still not available.
-pub(super) async fn make_up_for(kv: &Arc<KvClient>, missed: &MissedFence) -> Result<(), SqlError> {
-    if let Some((_, why)) = raise(kv, missed, ATTEMPT_TIMEOUT).await?.first() {
+/// `57P03` if a range of it that `matters` is still not available.
+pub(super) async fn make_up_for(
+    kv: &Arc<KvClient>,
+    missed: &MissedFence,
+    matters: &(dyn Fn(&MissedFence) -> bool + Sync),
+) -> Result<(), SqlError> {
+    if missed.has_deadlines {
+        let gaps = fence_by_deadline(kv, missed.clone(), matters).await;
+        if gaps.iter().any(matters) {
+            return Err(unavailable("it has no leader"));
+        } else if !gaps.is_empty() {
+            return Ok(());
+        }
+    } else if let Some((_, why)) = before_epochs::raise(kv, missed, ATTEMPT_TIMEOUT).await?.first()
+    {
         return Err(unavailable(why));
     }
     if let Err(error) = fencing::forget_missed(kv, missed).await {
@@ -145,12 +168,13 @@ pub(super) async fn make_up_for_needed(
         Disturbed::Everything => None,
         Disturbed::Tables(tables) => Some([spans_around(catalog, tables), vec![system]].concat()),
     };
+    let matters = |gap: &MissedFence| {
+        let meets = |span: &Span| overlaps(gap, &span.start, &span.end);
+        needed.as_ref().is_none_or(|spans| spans.iter().any(meets))
+    };
     for missed in missed {
-        let meets = |span: &Span| {
-            missed.start < span.end && (missed.end.is_empty() || span.start < missed.end)
-        };
-        if needed.as_ref().is_none_or(|spans| spans.iter().any(meets)) {
-            make_up_for(kv, missed).await?;
+        if matters(missed) {
+            make_up_for(kv, missed, &matters).await?;
         }
     }
     Ok(())
@@ -177,4 +201,26 @@ fn spans_around(catalog: &CatalogSnapshot, tables: &[ObjectId]) -> Vec<Span> {
     let near = near.into_iter().filter_map(|id| catalog.table_by_id(id));
     let storages = near.flat_map(|table| [Some(&**table), table.before.as_deref()]).flatten();
     storages.flat_map(TableDef::spans).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_keys_that_no_answer_covers_are_left() {
+        let left = |spans: &[[&'static str; 2]]| {
+            let span = |[start, end]: &[&'static str; 2]| pb::Span {
+                start: Bytes::from(*start),
+                end: Bytes::from(*end),
+            };
+            let all = MissedFence { start: Bytes::from("b"), ..all_keys(Timestamp(1)) };
+            let gaps = without(vec![all], &Vec::from_iter(spans.iter().map(span)));
+            Vec::from_iter(gaps.into_iter().flat_map(|gap| [gap.start, gap.end]))
+        };
+        assert_eq!(left(&[]), ["b", ""]);
+        assert_eq!(left(&[["a", "c"], ["d", "e"], ["e", "f"]]), ["c", "d", "f", ""]);
+        assert_eq!(left(&[["a", "b"], ["k", ""]]), ["b", "k"]);
+        assert!(left(&[["b", "k"], ["k", ""]]).is_empty());
+    }
 }

@@ -24,6 +24,7 @@
 pub mod abandoned;
 mod backfill;
 pub mod barrier;
+pub mod before_epochs;
 pub mod block_commit;
 mod buckets;
 pub mod builds;

@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kvclient::copies::Lease;
 use quorate_kvclient::table_locks::TableLock;
 use quorate_planner::catalog::store::impact::{disturbs_readers, disturbs_writers};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::kv::TableMode;
 use quorate_planner::syntax::table_modes::TableModes;
+use quorate_proto::NodeEpoch;
 use quorate_txn::injected_bugs::Bug;
 
 use super::reading::Committed;
@@ -63,6 +65,8 @@ pub struct PinTable {
     next: u64,
     /// An empty set whose memory the next pin takes.
     spare_uses: BTreeSet<TableLock>,
+    /// The epoch of all leases.
+    epoch: NodeEpoch,
     /// The end of each version's lease.
     good_until: BTreeMap<u64, Duration>,
     /// The gateway stops, and no version has a lease any more (rule N12).
@@ -97,30 +101,34 @@ impl PinTable {
         !self.good_until.is_empty()
     }
 
-    /// Whether the lease of a copy's version is valid.
-    pub fn is_good(&self, copy: &Committed, now: Duration) -> bool {
-        !self.is_given_up
-            && self.good_until.get(&copy.catalog.version()).is_some_and(|until| now <= *until)
+    /// The lease of a copy's version.
+    pub fn lease_of(&self, copy: &Committed) -> Lease {
+        let until = self.good_until.get(&copy.catalog.version()).filter(|_| !self.is_given_up);
+        Lease { epoch: self.epoch, until: until.copied().unwrap_or_default() }
     }
 
-    /// Whether the lease of the newest version is valid.
-    pub fn is_fresh(&self, now: Duration) -> bool {
-        self.is_good(&self.current, now)
+    /// The lease of the newest version.
+    pub fn lease(&self) -> Lease {
+        self.lease_of(&self.current)
     }
 
-    /// The end of that lease, if it is valid.
-    pub fn fresh_until(&self, now: Duration) -> Option<Duration> {
-        self.good_until.get(&self.current.catalog.version()).copied().filter(|_| self.is_fresh(now))
+    /// Ends all leases.
+    pub fn end_leases(&mut self) {
+        self.good_until.values_mut().for_each(|until| *until = Duration::ZERO);
     }
 
     /// Takes a copy that was just read as the newest, and extends its lease. Returns `false` if a
-    /// newer one is known.
-    pub fn adopt(&mut self, copy: &Committed, now: Duration, good_until: Duration) -> bool {
+    /// newer one is known. Barriers have not reached the gateway between two epochs, so no pin
+    /// moves over that gap (rule E7). The lapse of an epoch is no gap.
+    pub fn adopt(&mut self, copy: &Committed, now: Duration, lease: Lease) -> bool {
         let version = copy.catalog.version();
-        let is_fresh = self.is_fresh(now);
         if version < self.current.catalog.version() {
             return false;
         }
+        if std::mem::replace(&mut self.epoch, lease.epoch) != lease.epoch {
+            self.end_leases();
+        }
+        let is_fresh = now < self.lease().until;
         let old = std::mem::replace(&mut self.current, copy.clone());
         for pin in self.open.values_mut().filter(|_| version > old.catalog.version()) {
             if !is_fresh && pin.uses.is_empty() {
@@ -133,7 +141,7 @@ impl PinTable {
             }
         }
         let known = self.good_until.entry(version).or_default();
-        *known = good_until.max(*known);
+        *known = lease.until.max(*known);
         let stuck =
             self.open.values().filter_map(|pin| Some(pin.stuck.as_ref()?.catalog.version()));
         let needed: BTreeSet<u64> = stuck.chain([version]).collect();

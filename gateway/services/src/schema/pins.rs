@@ -14,7 +14,7 @@ use quorate_planner::catalog::store::impact::schema_changed;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::TableMode;
-use quorate_proto::Timestamp;
+use quorate_proto::{NodeEpoch, Timestamp};
 
 use super::catalog::CatalogStore;
 use super::pin_table::{PinState, PinTable};
@@ -141,13 +141,13 @@ impl Pin {
         });
     }
 
-    /// Claims the right to commit writes and returns the commit's start (rule P6). From here on a
-    /// barrier waits for the pin to end.
+    /// Claims the right to commit writes and returns the commit's start (rule P6) and epoch (rule
+    /// E8). From here on a barrier waits for the pin to end.
     ///
     /// # Errors
     /// `40001` if a newer version has revoked the right, `57P03` if the copy could not be refreshed
     /// in time.
-    pub fn begin_commit(&self) -> Result<Timestamp, SqlError> {
+    pub fn begin_commit(&self) -> Result<(Timestamp, NodeEpoch), SqlError> {
         let PinRight { store, id, .. } = &self.0.0;
         // Read before the checks: a process that is suspended after them continues with an old
         // start, which the ranges refuse once a barrier has raised their floors.
@@ -155,7 +155,8 @@ impl Pin {
         // Check under the lock that a barrier revokes with, so that one of the two sees the other.
         let mut table = store.pins.lock();
         let pin = table.open.get(id).ok_or_else(schema_changed)?;
-        let is_good = table.is_good(table.catalog_of(pin), store.kv.clock().monotonic());
+        let lease = table.lease_of(table.catalog_of(pin));
+        let is_good = lease.is_valid(&store.kv);
         if pin.is_revoked || pin.stuck.is_some() && !is_good {
             return Err(overtaken(&table, pin));
         }
@@ -167,7 +168,7 @@ impl Pin {
             .with_detail("Without it, it cannot know whether tables have been changed."));
         }
         table.open.entry(*id).and_modify(|pin| pin.is_committing = true);
-        Ok(start)
+        Ok((start, lease.epoch))
     }
 }
 
@@ -228,10 +229,9 @@ impl PinRight {
 
 impl ReadRight for PinRight {
     fn is_valid(&self) -> bool {
-        let now = self.store.kv.clock().monotonic();
         let table = self.store.pins.lock();
         let pin = table.open.get(&self.id).filter(|pin| pin.epoch == self.epoch && !pin.is_revoked);
-        pin.is_some_and(|pin| table.is_good(table.catalog_of(pin), now))
+        pin.is_some_and(|pin| table.lease_of(table.catalog_of(pin)).is_valid(&self.store.kv))
     }
 
     fn renew(&self) -> BoxFuture<'_, Result<(), SqlError>> {

@@ -118,9 +118,8 @@ impl SchemaChanger {
     /// Drops the checks of a commit that copies prove. A thaw then waits for the commit.
     pub fn drop_proven_checks(&self, intent: &mut Intent, pin: &Pin) {
         let catalog = self.catalog.current();
-        let now = self.kv.clock().monotonic();
         let proofs: Vec<_> =
-            intent.checks.iter().map(|check| self.kv.copies.proving(check, now)).collect();
+            intent.checks.iter().map(|check| self.kv.copies.proving(check, &self.kv)).collect();
         let tables: BTreeSet<ObjectId> = proofs.iter().flatten().copied().collect();
         if !tables.is_empty() && pin.watch(tables, &catalog) {
             let mut proofs = proofs.iter();

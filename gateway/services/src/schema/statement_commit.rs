@@ -18,6 +18,7 @@ use quorate_planner::kv::KvTxn as _;
 
 use super::block_commit::{rows_of, take_turn};
 use super::buckets::add_to_publication;
+use super::builds::BuildGuard;
 use super::changer::SchemaChanger;
 use super::databases::Copied;
 use super::operation::Operation;
@@ -25,6 +26,10 @@ use super::placing::placements_needed;
 use super::reading::{Committed, check_writes};
 use super::step_locks::{AdvisoryLocks, Locker};
 use crate::config::CONFLICT_ATTEMPTS_MAX;
+
+/// A committed change, whether it concerns only temporary objects, and the registration of the work
+/// that it leaves. That precedes the commit, so no gateway takes the work for abandoned (rule J1).
+type Done = (CatalogChange, bool, Option<BuildGuard>);
 
 /// The locks under which a change commits (rules W5 and W7).
 #[derive(Debug, Clone, Copy, Default)]
@@ -76,13 +81,12 @@ impl SchemaChanger {
     }
 
     /// Commits a change as a transaction on the catalog's rows, with retries on conflicts, and only
-    /// while the given locks are held. Also returns whether it concerns only temporary
-    /// objects.
+    /// while the given locks are held.
     pub(super) async fn commit_operation(
         &self,
         operation: &Operation,
         held: Held<'_>,
-    ) -> Result<(CatalogChange, bool), SqlError> {
+    ) -> Result<Done, SqlError> {
         if let Some(done) = Box::pin(self.commit_unread(operation, held)).await? {
             return Ok(done);
         }
@@ -121,17 +125,18 @@ impl SchemaChanger {
                 add_to_publication(&txn, &newest.catalog, copy).await?;
             }
             if change.writes.is_empty() {
-                return Ok((change, false));
+                return Ok((change, false, None));
             }
             // An earlier attempt may have failed because the locks are lost.
             if let Some(locks) = held.tables.filter(|_| last.is_some()) {
                 locks.check_lease().await?;
             }
             let intent = intent(held, &txn, &newest, &change)?;
+            let building = change.work.map(|work| self.builds.begin(work.table()));
             match self.catalog.commit(&newest, intent).await {
                 Ok(_) => {
                     let is_temporary = operation.is_temporary(&change, &catalog);
-                    return Ok((change, is_temporary));
+                    return Ok((change, is_temporary, building));
                 }
                 Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
                 Err(e) => return Err(e),
@@ -192,7 +197,7 @@ impl SchemaChanger {
         &self,
         operation: &Operation,
         held: Held<'_>,
-    ) -> Result<Option<(CatalogChange, bool)>, SqlError> {
+    ) -> Result<Option<Done>, SqlError> {
         // The unknown outcome of an internal step must not pass for that of its transaction.
         let Some(op) = operation.op().filter(|_| held.tables.is_some()) else { return Ok(None) };
         let copy = self.catalog.committed();
@@ -219,10 +224,11 @@ impl SchemaChanger {
         let Some(intent) = intent.ok().filter(|intent| !self.kv.large.is_large(intent)) else {
             return Ok(None);
         };
+        let building = change.work.map(|work| self.builds.begin(work.table()));
         match self.catalog.commit(&copy, intent).await {
             Ok(_) => {
                 let is_temporary = operation.is_temporary(&change, &catalog);
-                Ok(Some((change, is_temporary)))
+                Ok(Some((change, is_temporary, building)))
             }
             Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => Err(error),
             Err(_) => Ok(None),

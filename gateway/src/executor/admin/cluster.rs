@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::runtime;
@@ -20,7 +19,7 @@ use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_services::cluster::placement::PlacedRange;
 
 use super::Admin;
-use crate::config::{MAJORITY_TIMEOUT, NODE_SILENT_AFTER};
+use crate::config::MAJORITY_TIMEOUT;
 use crate::executor::OutColumn;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
@@ -68,9 +67,7 @@ fn node_row(
             String::from(if status.is_some() { "catching up" } else { "silent" })
         }
         (true, _) => String::from("up"),
-        (false, _) if Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER => {
-            String::from("does not lead")
-        }
+        (false, _) if status.is_some() => String::from("does not lead"),
         (false, _) if load.silent_ms == u64::MAX => String::from("silent"),
         (false, _) => format!("silent for {} s", load.silent_ms / 1_000),
     };
@@ -331,9 +328,10 @@ impl Admin<'_> {
         let ask = async |node: &pb::NodeInfo| {
             let load = report.loads.iter().find(|load| load.node_id == node.node_id);
             let load = load.copied().unwrap_or_default();
-            let status = match Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER {
-                true => self.gateway.cluster.brief_status_of(NodeId(node.node_id)).await,
-                false => None,
+            let cluster = &self.gateway.cluster;
+            let status = match cluster.connector().is_down(NodeId(node.node_id)) {
+                true => None,
+                false => cluster.brief_status_of(NodeId(node.node_id)).await,
             };
             (node.clone(), load, status)
         };

@@ -49,7 +49,7 @@ fn shown(
     let count = |count: u64| Datum::Int(count.try_into().unwrap_or(i64::MAX));
     let text = |text: Option<&str>| text.map_or(Datum::Null, |text| text.to_owned().into());
     let copied = tables.values().filter(|table| table.position.is_some()).count();
-    let worker = status.live_worker(now);
+    let worker = status.worker;
     let state = match status.error.as_deref() {
         _ if !definition.is_enabled => "disabled",
         Some(error) if !may_pass(error) => "failed",
@@ -75,11 +75,8 @@ fn shown(
     ]
 }
 
-fn row(
-    Subscription { definition, progress, status, tables }: Subscription,
-    now: Timestamp,
-) -> SubscriptionRow {
-    let worker = status.live_worker(now);
+fn row(Subscription { definition, progress, status, tables }: Subscription) -> SubscriptionRow {
+    let worker = status.worker;
     let table = |(name, state): (QualifiedName, TableState)| match state.position {
         Some(position) => {
             ((name, state.table), "r", Some(position).filter(|position| *position > 0))
@@ -109,7 +106,7 @@ impl SubscriptionAccess for Gateway {
     fn subscription_rows(self: Arc<Self>) -> BoxFuture<'static, SqlResult<Vec<SubscriptionRow>>> {
         Box::pin(async move {
             let all = self.subscriptions.list().await?;
-            Ok(all.into_iter().map(|found| row(found, self.kv().clock().now())).collect())
+            Ok(all.into_iter().map(row).collect())
         })
     }
 }

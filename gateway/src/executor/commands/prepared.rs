@@ -131,11 +131,11 @@ impl Executor {
         if !gateway.catalog().is_fresh() {
             gateway.catalog().refresh().await?;
         }
-        let start = pin.begin_commit()?;
+        let (start, epoch) = pin.begin_commit()?;
         // After the start is chosen: a later fence refuses the promise (rule P6).
         open.usage.locks.check()?;
         preparation.keep_definitions(&tables_of(open), pin.catalog_version());
-        preparation.promise(start, pin.hold()).await
+        preparation.promise(start, epoch, pin.hold()).await
     }
 
     /// Runs `COMMIT PREPARED` or `ROLLBACK PREPARED`.

@@ -25,7 +25,7 @@ use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_request::Body;
-use quorate_services::config::CATALOG_LEASE;
+use quorate_services::before_epochs::CATALOG_LEASE;
 use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};

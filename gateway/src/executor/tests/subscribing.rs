@@ -21,7 +21,7 @@ async fn a_worker_commits_nothing_after_a_takeover_or_a_statement() {
     let claim = async |claim| {
         let take = |stored: &mut Option<Subscription>| {
             let stored = stored.as_mut().unwrap();
-            stored.hand_over(Some(Worker { claim, node: 1, seen_at: clock.now() }));
+            stored.hand_over(Some(Worker { claim, node: 1, epoch: 0, seen_at: clock.now() }));
             Ok(stored.clone())
         };
         gateway.subscriptions.change((ObjectId(0), "s"), take).await.unwrap()

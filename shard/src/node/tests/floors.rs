@@ -90,13 +90,33 @@ async fn records_below_the_floor_go_however_many_there_are() {
     let mut activity = HashMap::new();
     leader.raise_floors(&mut activity).await;
     assert!(replica.state().txn_floor > 1);
-    assert!(!replica.has_droppable_records());
+    assert!(!replica.has_droppable_records(Timestamp::ZERO));
     // What is left over for whatever reason goes later, also from a range that is idle.
     batch.clear();
     apply_mutations(&records[..1], 1, &mut batch);
     engine.write(&batch).expect("in memory");
-    assert!(replica.has_droppable_records());
+    assert!(replica.has_droppable_records(Timestamp::ZERO));
     leader.raise_floors(&mut activity).await;
-    assert!(!replica.has_droppable_records());
+    assert!(!replica.has_droppable_records(Timestamp::ZERO));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_write_costs_no_entry_for_the_floors_but_steady_ones_do() {
+    let cluster = Cluster::start(1).await;
+    let leader = cluster.serving(FIRST_DB_RANGE).await;
+    let replica = leader.ranges().replica(FIRST_DB_RANGE).expect("it leads");
+    let mut activity = HashMap::new();
+    let mut rises_after = async |writes: usize| {
+        for _ in 0..writes {
+            cluster.commit(&key("k"), b"v").await.expect("committed");
+        }
+        let before = replica.state().txn_floor;
+        leader.raise_floors(&mut activity).await;
+        replica.state().txn_floor > before
+    };
+    for (writes, rises) in [(1, false), (1, false), (0, false), (1, false), (1, true)] {
+        assert_eq!(rises_after(writes).await, rises);
+    }
     cluster.stop().await;
 }

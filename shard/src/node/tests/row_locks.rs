@@ -7,6 +7,10 @@ impl Cluster {
     async fn lock(&self, owner: u128, key: &[u8]) -> Result<Answer, pb::RangeError> {
         let owner =
             pb::LockOwner { id: TxnId(owner).to_bytes(), node_id: 1, ..pb::LockOwner::default() };
+        self.lock_as(owner, key).await
+    }
+
+    async fn lock_as(&self, owner: pb::LockOwner, key: &[u8]) -> Result<Answer, pb::RangeError> {
         let request = pb::LockRequest {
             owner: Some(owner),
             keys: vec![Bytes::copy_from_slice(key)],
@@ -51,6 +55,30 @@ impl Cluster {
             self.call(node, call).await;
         }
     }
+}
+
+/// Rule E10. The release of this owner is lost.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_is_freed_when_its_gateway_denies_its_owner() {
+    let cluster = Cluster::start(3).await;
+    let k = key("k");
+    cluster.commit(&k, b"1").await.expect("committed");
+    let leader = cluster.serving(FIRST_DB_RANGE).await;
+    let holder = cluster.live().find(|node| node.id() != leader.id()).expect("three nodes");
+    let epochs = holder.epochs();
+    let epoch = until("it has an epoch", || async { epochs.current().filter(|e| !e.is_none()) });
+    let epoch = epoch.await;
+    let registered = epochs.register(1);
+    assert_eq!(leader.denied_by(epoch, &[TxnId(1)]).await.unwrap_or_default(), []);
+    let owner = pb::LockOwner {
+        id: TxnId(1).to_bytes(),
+        node_id: epoch.node.0,
+        epoch: epoch.number,
+        ..pb::LockOwner::default()
+    };
+    cluster.lock_as(owner, &k).await.expect("nobody has it");
+    drop(registered);
+    until("the lock is free", || async { cluster.lock(2, &k).await.ok() }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,7 +127,7 @@ async fn row_locks_go_with_a_split_and_a_merge() {
     let keep_alive = async {
         loop {
             cluster.keep_locks(1).await;
-            tokio::time::sleep(quorate_txn::config::LOCK_TTL / 10).await;
+            tokio::time::sleep(quorate_txn::before_epochs::LOCK_TTL / 10).await;
         }
     };
     tokio::select! { () = work => {}, () = keep_alive => {} }

@@ -24,8 +24,8 @@ fn stall(cluster: &mut Cluster, stalled: &[u64], in_sync: bool, lasts: Duration)
 }
 
 /// Whether the range has its leader and its term after a stall of the leader or of its followers.
-fn survives(of_leader: bool, in_sync: bool, lasts: Duration, is_quiet: bool) -> bool {
-    let mut cluster = Cluster::new(3, 5);
+fn survives(format: u32, of_leader: bool, in_sync: bool, lasts: Duration, is_quiet: bool) -> bool {
+    let mut cluster = Cluster::of_format(3, 5, format);
     cluster.run(SECOND);
     cluster.write(RANGE, "k", "v");
     let leader = cluster.leader(RANGE).unwrap();
@@ -43,20 +43,25 @@ fn survives(of_leader: bool, in_sync: bool, lasts: Duration, is_quiet: bool) -> 
 #[test]
 fn a_long_pass_causes_no_election() {
     for (of_leader, is_quiet) in [(true, false), (true, true), (false, false), (false, true)] {
-        assert!(survives(of_leader, false, 5 * SECOND, is_quiet), "{of_leader}, {is_quiet}");
+        for format in FORMATS {
+            let has_survived = survives(format, of_leader, false, 5 * SECOND, is_quiet);
+            assert!(has_survived, "{format}, {of_leader}, {is_quiet}");
+        }
     }
 }
 
 #[test]
 fn a_leader_with_a_stuck_disk_or_an_endless_pass_is_replaced() {
-    assert!(!survives(true, true, 5 * SECOND, false));
-    assert!(!survives(true, false, BUSY_MAX + 5 * SECOND, false));
+    for format in FORMATS {
+        assert!(!survives(format, true, true, 5 * SECOND, false));
+        assert!(!survives(format, true, false, BUSY_MAX + 5 * SECOND, false));
+    }
 }
 
 /// The follower that waits for a busy leader is held up too, and then ticks before it reads.
 #[test]
 fn a_notice_outlasts_a_stall_of_its_receiver() {
-    let mut cluster = Cluster::new(3, 5);
+    let mut cluster = Cluster::before_epochs(3, 5);
     cluster.run(SECOND);
     cluster.write(RANGE, "k", "v");
     let leader = cluster.leader(RANGE).unwrap();

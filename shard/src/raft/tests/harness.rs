@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_proto::client::Lane;
-use quorate_proto::{NodeId, RangeId, Timestamp, pb};
+use quorate_proto::{Feature, NodeId, RangeId, Timestamp, pb};
 use quorate_txn::clock::{ManualClock, NodeClock, PhysicalClock};
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 
@@ -40,7 +40,8 @@ pub struct Seen {
 
 pub type Book = Arc<Mutex<HashMap<RangeId, Seen>>>;
 
-/// Puts `key=value`; `split:<key>:<range>:<peer>,<peer>…`; `take:<range>:<its end>`; `handover`.
+/// Puts `key=value`; `split:<key>:<range>:<peer>,<peer>…`; `take:<range>:<its end>`; `handover`;
+/// `rise`.
 /// Followers defer the puts of keys that begin with `late`.
 struct Register {
     range: RangeId,
@@ -69,7 +70,8 @@ impl Register {
         for (replica, peer) in right.replicas.iter_mut().zip(peers) {
             replica.peer_id = peer;
         }
-        let right = Box::new(pb::RangeState { descriptor: Some(right), ..Default::default() });
+        let (descriptor, format) = (Some(right), state.format);
+        let right = Box::new(pb::RangeState { descriptor, format, ..Default::default() });
         let given = Handover { max_read_ts: Timestamp(77), clock: Timestamp(1) };
         Effect::Split { right, handover: self.leads.then_some(given) }
     }
@@ -96,6 +98,10 @@ impl RangeMachine for Register {
             let left = state.descriptor.as_mut().unwrap();
             left.end = span.end;
             left.epoch.as_mut().unwrap().version += 1;
+            return Vec::new();
+        }
+        if text == "rise" {
+            state.format = Feature::Epochs.format();
             return Vec::new();
         }
         if text == "handover" {
@@ -258,12 +264,17 @@ pub struct Cluster {
     pub router: Arc<Router>,
     pub dir: tempfile::TempDir,
     pub seed: u64,
+    /// The format of new ranges, and of the folders of nodes that start.
+    pub format: u32,
     workers: usize,
     next_token: u64,
 }
 
 const STEP: Duration = Duration::from_millis(10);
 pub const RANGE: RangeId = RangeId(2);
+pub const BEFORE_EPOCHS: u32 = Feature::Epochs.format() - 1;
+/// The formats of both kinds of leases.
+pub const FORMATS: [u32; 2] = [Feature::Epochs.format(), BEFORE_EPOCHS];
 
 pub fn descriptor(range: RangeId, nodes: &[u64]) -> pb::RangeDescriptor {
     let replicas = nodes.iter().map(|node| pb::Replica {
@@ -283,6 +294,10 @@ pub fn descriptor(range: RangeId, nodes: &[u64]) -> pb::RangeDescriptor {
 impl Cluster {
     /// `n` nodes without ranges.
     pub fn empty(n: u64, seed: u64) -> Self {
+        Self::empty_of_format(n, seed, Feature::Epochs.format())
+    }
+
+    pub fn empty_of_format(n: u64, seed: u64, format: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut cluster = Self {
             largest_frame: Arc::default(),
@@ -291,6 +306,7 @@ impl Cluster {
             router: Router::new(),
             dir,
             seed,
+            format,
             workers: 2,
             next_token: 0,
         };
@@ -302,7 +318,16 @@ impl Cluster {
 
     /// `n` nodes and one range on all of them, which serves.
     pub fn new(n: u64, seed: u64) -> Self {
-        let mut cluster = Self::empty(n, seed);
+        Self::of_format(n, seed, Feature::Epochs.format())
+    }
+
+    /// The same with leases that rest on heartbeats.
+    pub fn before_epochs(n: u64, seed: u64) -> Self {
+        Self::of_format(n, seed, BEFORE_EPOCHS)
+    }
+
+    pub fn of_format(n: u64, seed: u64, format: u32) -> Self {
+        let mut cluster = Self::empty_of_format(n, seed, format);
         let all: Vec<u64> = (1..=n).collect();
         cluster.create(descriptor(RANGE, &all));
         cluster.wait("the range serves", |c| c.leader(RANGE).is_some());
@@ -354,6 +379,7 @@ impl Cluster {
             incarnations: None,
         };
         node.driver = Some(Driver::open(config, deps).unwrap());
+        node.handle().note_folder_format(self.format);
     }
 
     /// kill -9: memory, unsynced log and unflushed rows are gone.
@@ -374,8 +400,8 @@ impl Cluster {
     /// others.
     pub fn create(&mut self, descriptor: pb::RangeDescriptor) {
         let create = |replica: &pb::Replica| {
-            let state =
-                pb::RangeState { descriptor: Some(descriptor.clone()), ..Default::default() };
+            let (descriptor, format) = (Some(descriptor.clone()), self.format);
+            let state = pb::RangeState { descriptor, format, ..Default::default() };
             let handle = self.nodes[&replica.node_id].handle();
             async move { handle.create_group(state).await }
         };
@@ -435,6 +461,9 @@ impl Cluster {
     pub fn advance(&mut self, by: Duration) {
         for node in self.nodes.values() {
             node.clock.advance(by);
+        }
+        for driver in self.nodes.values().flat_map(|node| &node.driver) {
+            driver.handle().shared.step_rounds();
         }
     }
 

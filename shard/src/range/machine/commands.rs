@@ -5,7 +5,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{OLDEST_FORMAT, Timestamp, pb};
+use quorate_proto::{Feature, OLDEST_FORMAT, Timestamp, pb};
 use quorate_txn::apply::{self, Applied, ApplyError, Mutation, tested};
 use quorate_txn::injected_bugs::{Bug, is_audited};
 
@@ -16,7 +16,7 @@ use crate::mvcc::{EngineView, apply_mutations};
 use crate::raft::{Effect, Handover, LogEntry};
 use crate::range::merge::apply::TakenOver;
 use crate::range::replica::{floors_of, format_of, span_of, version_of};
-use crate::range::{clear, errors, merge, meta};
+use crate::range::{clear, epoch_rows, errors, merge, meta};
 
 /// A change of bounds.
 pub(super) enum Change {
@@ -146,7 +146,7 @@ impl Machine {
                 self.resolve_as_files(command, entry, state, batch)
             }
             Command::Ingest(command) => self.ingest(command, state, batch),
-            Command::RaiseFormat(raise) => self.raise_format(raise, state),
+            Command::RaiseFormat(raise) => self.raise_format(raise, state, batch),
             Command::RegisterNode(register)
                 if format_of(state) > register.newest_format.max(OLDEST_FORMAT) =>
             {
@@ -158,13 +158,20 @@ impl Machine {
             | Command::Allocate(_)
             | Command::RegisterNode(_)
             | Command::SetStanding(_)
+            | Command::Epoch(_)
             | Command::SetCluster(_) => {
                 let start = state.descriptor.as_ref().map(|d| d.start.clone());
                 if !start.unwrap_or_default().is_empty() {
                     return Ok(Work::error(errors::invalid("not the meta range")));
                 }
                 let snapshot = self.replica.node.engine.snapshot();
-                let answer = meta::apply(body, &*snapshot, batch)?;
+                let answer = match body {
+                    Command::Epoch(command) => {
+                        epoch_rows::apply(command, &*snapshot, batch)?;
+                        Answer::Heartbeat(pb::HeartbeatResponse {})
+                    }
+                    _ => meta::apply(body, &*snapshot, batch)?,
+                };
                 drop(snapshot);
                 self.touched.insert(Bytes::new());
                 let mut work = Work::answer(answer);
@@ -277,9 +284,10 @@ impl Machine {
     /// Rule N3: later entries are applied in the new format, and no command proposed before it is
     /// applied (L4). The meta range goes first, if no node joined since the others were asked.
     fn raise_format(
-        &self,
+        &mut self,
         raise: &pb::RaiseFormatCommand,
         state: &mut pb::RangeState,
+        batch: &mut Batch,
     ) -> Result<Work, String> {
         let done = Work::answer(Answer::Heartbeat(pb::HeartbeatResponse {}));
         let mut descriptor = state.descriptor.clone().unwrap_or_default();
@@ -294,6 +302,10 @@ impl Machine {
             };
             if !nodes.iter().all(written) {
                 return Ok(Work::error(errors::unavailable("a node has joined meanwhile")));
+            }
+            if Feature::Epochs.is_in(raise.format) && !Feature::Epochs.is_in(state.format) {
+                epoch_rows::introduce(&*self.replica.node.engine.snapshot(), batch)?;
+                self.touched.insert(Bytes::new());
             }
         }
         let mut epoch = descriptor.epoch.unwrap_or_default();

@@ -31,7 +31,7 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{RangeId, Timestamp, TxnId, pb};
 use quorate_txn::apply::Mutation;
-use quorate_txn::config::ADVISORY_LOCK_LIFETIME;
+use quorate_txn::before_epochs::ADVISORY_LOCK_LIFETIME;
 use quorate_txn::injected_bugs::{Bug, is_audited};
 use quorate_txn::leader::{LeaderState, Ticket};
 use read_set::reads_untouched;

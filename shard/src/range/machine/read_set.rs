@@ -50,6 +50,7 @@ pub(super) fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> b
         | Command::RegisterNode(_)
         | Command::SetStanding(_)
         | Command::SetCluster(_)
+        | Command::Epoch(_)
         | Command::RaiseFormat(_) => touched.is_empty(),
     }
 }

@@ -33,7 +33,7 @@ fn present(answer: Answer) -> bool {
 
 #[tokio::test]
 async fn a_closed_moment_is_read_without_a_lease_and_others_are_not() {
-    let mut bench = Bench::new(None).await;
+    let mut bench = Bench::with_lapsing_lease().await;
     let commit = bench.commit(1, "a");
     bench.carry_out(commit).await;
     let now = bench.now();
@@ -136,6 +136,7 @@ async fn a_lock_in_the_way_of_a_closed_moment_is_named() {
         keys: vec![key("a")],
         lock_owner: Bytes::new(),
         who: None,
+        admit_until: 0,
     };
     let answer = bench.carry_out(Ask::Prepare(request)).await;
     assert!(matches!(answer, Answer::Prepare(_)), "{answer:?}");

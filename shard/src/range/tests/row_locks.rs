@@ -41,6 +41,7 @@ fn admit(alone: &Alone, leader: &mut LeaderState, owner: u128, name: &str) -> Ti
         lock_owner: TxnId(owner).to_bytes(),
         who: None,
         may_decline: false,
+        admit_until: 0,
     };
     let snapshot = alone.ranges.engine.snapshot();
     let view = EngineView::new(&*snapshot, KeySpan::default());
@@ -85,7 +86,7 @@ fn locks_go_to_the_next_leader_unless_their_commit_is_in_the_log() {
 
 #[test]
 fn keepalives_reach_the_locks_that_wait_for_a_new_range() {
-    use quorate_txn::config::LOCK_TTL;
+    use quorate_txn::before_epochs::LOCK_TTL;
     use quorate_txn::leader::row_locks::{Mode, RowLocks};
 
     let (mut locks, start) = (RowLocks::default(), Bytes::from_static(b"m"));

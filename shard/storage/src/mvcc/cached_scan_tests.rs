@@ -152,7 +152,12 @@ impl Store {
         let lock = Lock {
             is_pushable: false,
             part: None,
-            txn: TxnMeta { id: WRITER, anchor: "anchor".into(), commit_start: now },
+            txn: TxnMeta {
+                id: WRITER,
+                anchor: "anchor".into(),
+                commit_start: now,
+                epoch: Default::default(),
+            },
             min_commit_ts: now,
             local_ts: now,
             value: value.map(|value| vec![value].into()),

@@ -115,7 +115,12 @@ fn lock_of(txn: TxnId, min: u64, value: Option<Bytes>) -> Lock {
     Lock {
         is_pushable: false,
         part: None,
-        txn: TxnMeta { id: txn, anchor: "anchor".into(), commit_start: Timestamp(1) },
+        txn: TxnMeta {
+            id: txn,
+            anchor: "anchor".into(),
+            commit_start: Timestamp(1),
+            epoch: Default::default(),
+        },
         min_commit_ts: Timestamp(min),
         local_ts: Timestamp(min),
         value,

@@ -2,6 +2,7 @@
 //! is passed to them.
 
 pub mod bank_sum;
+pub mod epochs_end_last;
 pub mod hlc_monotonic;
 pub mod index_agrees;
 pub mod no_lost_acked_write;

@@ -13,7 +13,7 @@ use super::checking::is_summary;
 use super::plan::Piece;
 use super::preparing::leading;
 use super::{PartsCoordinator, Phase};
-use crate::config::{HEARTBEAT_INTERVAL, RETRY_PAUSE_MAX};
+use crate::config::{LOOKUP_WAIT, RETRY_PAUSE_MAX};
 use crate::coordinator::{AbortReason, may_wait};
 use crate::keys::KeySpan;
 use crate::sorted_rows::Rows;
@@ -89,7 +89,10 @@ impl PartsCoordinator {
             }
             Work::Seal => {
                 let keys = self.first_keys.iter().cloned().collect();
-                send(&txn.anchor, Request::Seal(pb::SealRequest { txn: Some(txn.to_pb()), keys }))
+                send(
+                    &txn.anchor,
+                    Request::Seal(pb::SealRequest { txn: Some(txn.to_pb()), keys, admit_until: 0 }),
+                )
             }
             Work::Ingest(rows, commit_ts) => {
                 let first = Rows(rows).next().map(|(key, _)| Bytes::copy_from_slice(key));
@@ -189,6 +192,7 @@ impl PartsCoordinator {
             is_part: true,
             reserved_bytes: reserved_bytes as u64,
             is_pushable: false,
+            admit_until: 0,
         };
         self.actions.push(Action::Send { call, key, body: Request::Prepare(request) });
     }
@@ -291,11 +295,15 @@ impl PartsCoordinator {
         }
     }
 
-    /// Keeps the transaction alive (P11). A heartbeat that is lost is followed by the next one.
+    /// Says that the transaction ingests (I6), and keeps it alive if it has no epoch (P11). A
+    /// heartbeat that is lost is followed by the next one.
     pub(super) fn heartbeat(&mut self) {
-        if self.is_undecided() {
-            let TxnMeta { id, anchor, .. } = &self.plan.txn;
-            let is_ingesting = matches!(self.phase, Phase::Ingesting(_));
+        if !self.is_undecided() {
+            return;
+        }
+        let TxnMeta { id, anchor, epoch, .. } = &self.plan.txn;
+        let is_ingesting = matches!(self.phase, Phase::Ingesting(_));
+        if is_ingesting || epoch.is_none() {
             let request = pb::HeartbeatRequest {
                 txn_id: id.to_bytes(),
                 anchor: anchor.clone(),
@@ -303,7 +311,12 @@ impl PartsCoordinator {
             };
             let body = Request::Heartbeat(request);
             self.actions.push(Action::Send { call: self.calls.id(), key: anchor.clone(), body });
-            self.set_timer(TimerId::Heartbeat, self.now + HEARTBEAT_INTERVAL);
         }
+        self.plan_heartbeat();
+    }
+
+    /// There is one for each look-up of a waiter.
+    pub(super) fn plan_heartbeat(&mut self) {
+        self.set_timer(TimerId::Heartbeat, self.now + LOOKUP_WAIT);
     }
 }

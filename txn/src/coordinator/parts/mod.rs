@@ -33,9 +33,7 @@ use self::plan::Piece;
 use self::preparing::Load;
 use self::reserved::Reserved;
 use super::{AbortReason, Outcome};
-use crate::config::{
-    FILES_AT_ONCE, HEARTBEAT_INTERVAL, LARGE_COMMIT_DEADLINE, PARTS_AT_ONCE, SETTLE_PAUSE_MAX,
-};
+use crate::config::{FILES_AT_ONCE, LARGE_COMMIT_DEADLINE, PARTS_AT_ONCE, SETTLE_PAUSE_MAX};
 use crate::injected_bugs::Bug;
 use crate::keys::{SystemClass, system_prefix};
 use crate::state::{TxnMeta, Verdict};
@@ -137,7 +135,7 @@ impl PartsCoordinator {
         self.now = now;
         match input {
             _ if self.phase == Phase::Done => return Vec::new(),
-            Input::Start => self.set_timer(TimerId::Heartbeat, now + HEARTBEAT_INTERVAL),
+            Input::Start => self.plan_heartbeat(),
             Input::Gateway(result) => self.gateway_answered(result),
             Input::Routed(call, groups) => self.routed(call, groups),
             Input::Reply(call, body) => self.replied(call, body),

@@ -1,4 +1,5 @@
-//! Times advisory locks at their holder, and claims them from a new leader (rules W8 and W9).
+//! Before epochs, advisory locks are timed at their holder, and claimed from a new leader (rules W8
+//! and W9).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use quorate_catalog::kv::{LockStrength, LockWait};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_txn::config::{ADVISORY_CLAIM_TIME, ATTEMPT_TIMEOUT};
+use quorate_txn::before_epochs::ADVISORY_CLAIM_TIME;
+use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::SqlResult;
 
@@ -115,15 +117,14 @@ impl Locks {
         }
     }
 
+    /// Stops timing the advisory locks, which stay as ordinary row locks.
+    pub(crate) fn forget_grants(&self) {
+        self.owner.state.lock().grants.clear();
+    }
+
     /// Whether a leader has granted an advisory lock that the owner has not released.
     pub fn is_granted(&self, key: &Bytes) -> bool {
         self.owner.state.lock().grants.contains_key(key)
-    }
-
-    /// Whether that lock has at least this strength.
-    pub fn is_granted_with(&self, key: &Bytes, strength: LockStrength) -> bool {
-        let state = self.owner.state.lock();
-        state.grants.contains_key(key) && state.held.get(key).is_some_and(|held| *held >= strength)
     }
 
     /// The reading of the monotonic clock before which no other owner gets any of the advisory
@@ -267,16 +268,5 @@ impl Locks {
             }
         }
         None
-    }
-
-    /// A lock that was released during a request may have been acquired again by that request.
-    fn give_up_released(&self, keys: &[Bytes]) {
-        let (gone, sequence) = {
-            let mut state = self.owner.state.lock();
-            state.sequence += 1;
-            let known = |key: &Bytes| state.held.contains_key(key) || state.asked.contains(key);
-            (keys.iter().filter(|key| !known(key)).cloned().collect(), state.sequence)
-        };
-        self.give_up_before(sequence, gone);
     }
 }

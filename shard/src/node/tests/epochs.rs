@@ -1,0 +1,85 @@
+//! The epochs of whole nodes (rules E1 to E3).
+
+use quorate_proto::epochs::Silence;
+use quorate_proto::{Epochs, Feature, NodeEpoch};
+
+use super::*;
+
+async fn valid_epoch(epochs: &Epochs) -> NodeEpoch {
+    until("an epoch is valid", || async { epochs.current().filter(|epoch| !epoch.is_none()) }).await
+}
+
+impl Cluster {
+    async fn wait_until_all_know(&self, what: &str, holds: impl Fn(&Epochs) -> bool) {
+        until(what, || async { self.live().all(|node| holds(node.epochs())).then_some(()) }).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_epoch_of_a_killed_grantor_ends_and_its_node_begins_another() {
+    let mut cluster = Cluster::start(3).await;
+    let grantor = cluster.serving(META_RANGE).await;
+    let i = cluster.index_of(&grantor);
+    let first = valid_epoch(grantor.epochs()).await;
+    drop(grantor);
+    cluster.kill(i).await;
+    cluster.wait_until_all_know("it is silent", |epochs| epochs.is_silent(first.node)).await;
+    cluster.wait_until_all_know("its epoch ends", |epochs| epochs.has_ended(first)).await;
+    assert!(!cluster.any().epochs().is_fenced(first));
+    cluster.open(i, Start::Restart).await;
+    let second = valid_epoch(cluster.nodes[i].as_ref().expect("it runs").epochs()).await;
+    assert!(second > first);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_grantor_ends_a_silent_epoch_before_it_hands_over() {
+    let mut cluster = Cluster::start(3).await;
+    let i = (cluster.index_of(cluster.serving(META_RANGE).await.as_ref()) + 1) % 3;
+    let dead = valid_epoch(cluster.nodes[i].as_ref().expect("it runs").epochs()).await;
+    cluster.kill(i).await;
+    let is_down = |epochs: &Epochs| epochs.silence(dead.node) == Some(Silence::Down);
+    cluster.wait_until_all_know("it is down", is_down).await;
+    let former = until("the lead moves", || async {
+        let former = cluster.leader_of(META_RANGE)?;
+        let next = cluster.live().find(|node| node.id() != former.id())?.id();
+        former.move_lead(META_RANGE, next).await.then_some(former)
+    })
+    .await;
+    assert!(former.epochs().has_ended(dead));
+    drop(former);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clean_stop_leaves_a_fenced_epoch() {
+    let mut cluster = Cluster::start(1).await;
+    let first = valid_epoch(cluster.any().epochs()).await;
+    assert!(!cluster.any().epochs().has_old_holders());
+    cluster.any().epochs().retire(true);
+    assert_eq!(cluster.any().epochs().current(), None);
+    until("it is fenced", || async {
+        cluster.any().end_epoch().await;
+        cluster.any().epochs().is_fenced(first).then_some(())
+    })
+    .await;
+    cluster.kill(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_before_epochs_ends_like_an_epoch() {
+    let mut cluster = Cluster::empty(1);
+    let format_max = Some(Feature::Epochs.format() - 1);
+    let held = NodeConfig { format_max, ..cluster.config(0, Start::Bootstrap) };
+    cluster.nodes[0] = Some(Node::open(held).await.expect("it opens"));
+    cluster.serving(META_RANGE).await;
+    assert_eq!(cluster.any().epochs().current(), Some(NodeEpoch::NONE));
+    cluster.nodes[0].take().expect("it runs").shutdown().await;
+
+    cluster.open(0, Start::Restart).await;
+    let first = valid_epoch(cluster.any().epochs()).await;
+    assert!(!cluster.any().epochs().is_valid(NodeEpoch::NONE));
+    assert!(cluster.any().epochs().state(first.node).expect("a row").needs_fence());
+    cluster.wait_until_all_know("it has switched", |epochs| !epochs.has_old_holders()).await;
+    cluster.stop().await;
+}

@@ -1,0 +1,127 @@
+//! Look-ups at the anchor of a transaction, which say whether it has expired (rule P11).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_proto::pb::range_response::Body as Answer;
+use quorate_proto::{NodeEpoch, Timestamp, pb};
+use quorate_txn::config::LOOKUP_WAIT;
+use quorate_txn::keys;
+use quorate_txn::state::{Record, TxnMeta};
+use tokio::time::Instant;
+
+use super::errors::{self, Outcome};
+use super::replica::{Replica, span_of};
+use super::requests::now;
+use crate::mvcc::EngineView;
+
+/// One look at a record.
+struct Look {
+    answer: pb::LookupResponse,
+    /// The epoch with which the transaction expires, if it has one.
+    coordinator: Option<NodeEpoch>,
+    /// The time after which the answer may differ although nothing has happened.
+    holds_for: Duration,
+}
+
+impl Replica {
+    /// Returns when the transaction is decided or has expired, or after the time asked for.
+    pub(crate) async fn lookup(
+        &self,
+        epoch: Option<pb::Epoch>,
+        request: &pb::LookupRequest,
+        deadline: Instant,
+    ) -> Outcome {
+        let Some(txn) = request.txn.as_ref().and_then(TxnMeta::from_pb) else {
+            return Err(errors::invalid("it names no transaction"));
+        };
+        let wait = Duration::from_millis(u64::from(request.wait_ms));
+        let until = deadline.min(now() + wait);
+        let push_to = Timestamp(request.push_to);
+        self.check_read_ts(push_to)?;
+        let mut known = None;
+        // Most commits take milliseconds, so only the gateway of an old one gets an inquiry.
+        let mut may_inquire = txn.commit_start < self.node.clock.now().bound_before(LOOKUP_WAIT);
+        let mut is_denied = false;
+        loop {
+            let changed = self.changed.notified();
+            tokio::pin!(changed);
+            changed.as_mut().enable();
+            let Look { answer, coordinator, holds_for } =
+                self.look(epoch, (&txn, push_to), is_denied, &mut known)?;
+            let decided = matches!(
+                answer.status.as_ref().and_then(|status| status.state.as_ref()),
+                Some(pb::txn_status::State::Verdict(_))
+            );
+            if decided || answer.expired || answer.is_pushed {
+                return Ok(Answer::Lookup(answer));
+            }
+            if let Some(coordinator) = coordinator.filter(|_| std::mem::take(&mut may_inquire)) {
+                is_denied = !self.cluster()?.inquire(coordinator, &[txn.id]).await.is_empty();
+                continue;
+            }
+            if now() >= until {
+                return Ok(Answer::Lookup(answer));
+            }
+            // In any case the look-up is answered anew.
+            tokio::select! {
+                biased;
+                () = changed => {}
+                () = self.node.epochs.ended(coordinator.unwrap_or_default()) => {}
+                () = tokio::time::sleep_until(until.min(now() + holds_for)) => {}
+            }
+        }
+    }
+
+    fn look(
+        &self,
+        epoch: Option<pb::Epoch>,
+        (txn, push_to): (&TxnMeta, Timestamp),
+        is_denied: bool,
+        known: &mut Option<(Bytes, Record)>,
+    ) -> Result<Look, pb::RangeError> {
+        let term = self.lead()?;
+        let look = {
+            let mut core = self.core.lock();
+            let end = keys::next_key(&txn.anchor);
+            self.check_route(&core, epoch, std::iter::once((&txn.anchor[..], &end[..])))?;
+            if core.leaving(&txn.anchor) {
+                return Err(errors::unavailable(format!("{} is being split", self.range)));
+            }
+            let bounds = span_of(&core.descriptor());
+            let leader = self.leader(&mut core, term)?;
+            let snapshot = self.node.engine.snapshot();
+            let view = EngineView::new(&*snapshot, bounds);
+            let record =
+                view.record_again(&txn.anchor, txn.id, known).map_err(|e| self.broken(&e))?;
+            let now = self.node.clock.monotonic();
+            let is_gone = |coordinator| is_denied || self.node.epochs.has_ended(coordinator);
+            let mut answer = leader.lookup(txn, record, now, is_gone)?;
+            leader.push((txn, record), push_to, &mut answer);
+            let (coordinator, holds_for) = match txn.coordinator(record) {
+                _ if record.is_some_and(Record::is_prepared) => (None, LOOKUP_WAIT),
+                NodeEpoch::NONE => (None, leader.expires_at(txn.id).saturating_sub(now)),
+                coordinator => (Some(coordinator), LOOKUP_WAIT),
+            };
+            Look { answer, coordinator, holds_for }
+        };
+        self.still_leads(term)?;
+        Ok(look)
+    }
+
+    pub(crate) fn heartbeat(
+        &self,
+        epoch: Option<pb::Epoch>,
+        request: &pb::HeartbeatRequest,
+    ) -> Outcome {
+        let now = self.node.clock.monotonic();
+        // Before the lease check: a heartbeat counts without a lease.
+        let recorded = self.core.lock().leader.as_mut().map(|leader| leader.hear(request, now));
+        self.lead()?;
+        let end = keys::next_key(&request.anchor);
+        let anchor = std::iter::once((&request.anchor[..], &end[..]));
+        self.check_route(&self.core.lock(), epoch, anchor)?;
+        recorded.unwrap_or_else(|| Err(errors::no_lease(self.range)))?;
+        Ok(Answer::Heartbeat(pb::HeartbeatResponse {}))
+    }
+}
