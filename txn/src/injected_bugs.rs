@@ -261,6 +261,10 @@ pub enum Bug {
     ExpiryUnchecked,
     /// N3: a range takes writes before it has risen to a format that serves.
     WrittenBeforeRise,
+    /// N10: a voter whose node answers counts as having the data.
+    LaggingUnlisted,
+    /// N11: the ranges of the system keep the default number of replicas.
+    SystemReplicasUnraised,
     /// N12: a gateway that stops fences itself off while a commit of its own may be admitted.
     FencedBeforeSettled,
     /// E1: a holder trusts its epoch for longer than its grantor waits.

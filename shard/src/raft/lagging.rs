@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use quorate_proto::NodeId;
+use quorate_txn::injected_bugs::Bug;
 use raft::ProgressState;
 
 use super::config::COMPACT_EVERY;
@@ -16,6 +17,9 @@ use super::worker::Worker;
 impl Group {
     /// Whether a follower needs a snapshot, or lacks an entry that was committed two looks ago.
     fn is_behind(&self, peer: u64) -> bool {
+        if Bug::LaggingUnlisted.is_injected() {
+            return false;
+        }
         let due = self.commit_marks[0].max(self.raw.store().truncated().index);
         self.raw.raft.prs().get(peer).is_none_or(|progress| {
             progress.matched < due

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_proto::{Locality, PlacedSpan, Placement, Placements};
+use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{TABLE_TAG, next_key};
 
 use super::objects::Link;
@@ -162,6 +163,7 @@ impl CatalogSnapshot {
             return Placements { elsewhere, ..Placements::default() };
         }
         let most = placed.iter().filter_map(|table| table.replicas).max();
+        let most = most.filter(|_| !Bug::SystemReplicasUnraised.is_injected());
         let system = most.map(|_| self.system_keys()).unwrap_or_default();
         // The tables of a group share their ranges, and thus one placement.
         let placers = placed.into_iter().filter_map(|table| Some((table.group()?.id, table)));
