@@ -51,6 +51,8 @@ struct Known {
     held: Held,
     states: BTreeMap<NodeId, pb::EpochState>,
     silent: BTreeMap<NodeId, Silence>,
+    /// The newest epoch that each peer has named in a round, with its latest deadline.
+    deadlines: BTreeMap<NodeId, (NodeEpoch, Timestamp)>,
 }
 
 impl Known {
@@ -263,6 +265,23 @@ impl Epochs {
     /// Waits for [`Self::is_fenced`].
     pub async fn fenced(&self, epoch: NodeEpoch) {
         self.until(|known| known.is_fenced(epoch)).await;
+    }
+
+    /// Records the deadline that the holder of an epoch has sent in a round.
+    pub fn note_deadline(&self, epoch: NodeEpoch, admit_until: Timestamp) {
+        self.update(|known| {
+            let latest = known.deadlines.entry(epoch.node).or_default();
+            *latest = (epoch, admit_until).max(*latest);
+            false
+        });
+    }
+
+    /// The latest deadline that an epoch of any node is known to have got, or zero (rule E8).
+    pub fn latest_deadline(&self, epoch: NodeEpoch) -> Timestamp {
+        let known = self.known.borrow();
+        let own = (known.held.epoch, known.held.admit_until);
+        let (of, deadline) = known.deadlines.get(&epoch.node).copied().unwrap_or(own);
+        if of == epoch { deadline } else { Timestamp::ZERO }
     }
 
     /// The row of a node, as far as it is known here.

@@ -89,9 +89,11 @@ impl NodeShared {
         let now = Now::of(&self.deps.clock);
         let epochs = self.liveness.epochs.get();
         let wanted = epochs.filter(|epochs| epochs.retired().is_none());
+        let epoch = wanted.map_or(NodeEpoch::NONE, |epochs| epochs.newest());
         let asking = Asking {
             is_well: self.is_well(now.monotonic),
-            epoch: wanted.map_or(NodeEpoch::NONE, |epochs| epochs.newest()).number,
+            epoch: epoch.number,
+            admit_until: wanted.map_or(0, |epochs| epochs.latest_deadline(epoch).0),
             digest: epochs.map_or(0, |epochs| epochs.digest()),
         };
         let messages = self.rounds.lock().begin(asking, now.monotonic);
@@ -150,6 +152,10 @@ impl NodeShared {
         let now = self.deps.clock.monotonic();
         match message.body {
             Some(Body::Round(round)) => {
+                if let Some(epochs) = epochs.filter(|_| round.epoch != 0) {
+                    let epoch = NodeEpoch::new(from, round.epoch);
+                    epochs.note_deadline(epoch, Timestamp(round.admit_until));
+                }
                 let mut answer = self.rounds.lock().answer(from, &round, is_direct, now);
                 if let Some(admit_until) = self.renew(from, &round) {
                     answer.epoch = round.epoch;

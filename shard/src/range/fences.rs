@@ -3,7 +3,7 @@
 
 use futures::future::join_all;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{NodeEpoch, Timestamp, pb};
 use quorate_txn::config::LEASE;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::leader::{Admission, LeaderState};
@@ -13,16 +13,38 @@ use super::errors;
 use super::replica::{Ranges, Replica};
 use super::requests::{Attempt, now};
 
+/// Until when a step of a commit may be admitted.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AdmitUntil {
+    epoch: NodeEpoch,
+    /// The deadline that the epoch had when the request was sent.
+    sent: Timestamp,
+}
+
+impl AdmitUntil {
+    /// For a request that has no deadline.
+    pub const ANY_TIME: Self = Self { epoch: NodeEpoch::NONE, sent: Timestamp::ZERO };
+
+    /// From the fields of a request.
+    pub fn of(txn: Option<&pb::TxnMeta>, admit_until: u64) -> Self {
+        let epoch = NodeEpoch::from_pb(txn.and_then(|txn| txn.epoch));
+        Self { epoch, sent: Timestamp(admit_until) }
+    }
+}
+
 impl Replica {
-    /// Refuses a request after its deadline. Call it under the range's mutex. The clock of a new
-    /// leader may lag behind its predecessor's, but its `max_read_ts` does not (rule L3).
+    /// Refuses a request after the latest deadline of its epoch. Call it under the range's mutex.
+    /// The clock of a new leader may lag behind its predecessor's, but its `max_read_ts` does not
+    /// (rule L3).
     pub(super) fn check_deadline(
         &self,
         leader: &LeaderState,
-        admit_until: u64,
+        AdmitUntil { epoch, sent }: AdmitUntil,
     ) -> Result<(), pb::RangeError> {
-        let is_late =
-            admit_until != 0 && self.node.clock.now().max(leader.max_read_ts()).0 > admit_until;
+        let is_late = sent != Timestamp::ZERO && {
+            let now = self.node.clock.now().max(leader.max_read_ts());
+            now > sent && now > self.node.epochs.latest_deadline(epoch)
+        };
         match is_late && !Bug::LateCommitAdmitted.is_injected() {
             true => Err(errors::unavailable("the deadline of the commit has passed")),
             false => Ok(()),
@@ -34,7 +56,7 @@ impl Replica {
         &self,
         admission: Admission,
         leader: &mut LeaderState,
-        admit_until: u64,
+        admit_until: AdmitUntil,
     ) -> Admission {
         if let Admission::Propose { ticket, .. } = &admission
             && let Err(late) = self.check_deadline(leader, admit_until)

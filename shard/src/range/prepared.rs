@@ -10,6 +10,7 @@ use quorate_txn::leader::{LeaderState, ReadSet};
 use tokio::time::Instant;
 
 use super::errors::Outcome;
+use super::fences::AdmitUntil;
 use super::reads::Tried;
 use super::replica::Replica;
 use super::requests::Attempt;
@@ -36,9 +37,8 @@ impl Replica {
         deadline: Instant,
     ) -> Outcome {
         let anchor = request.txn.as_ref().map(|txn| txn.anchor.clone()).unwrap_or_default();
-        let admit_until = request.admit_until;
-        self.replicate_until(epoch, &[&anchor], Command::Promise(request), admit_until, deadline)
-            .await
+        let until = AdmitUntil::of(request.txn.as_ref(), request.admit_until);
+        self.replicate_until(epoch, &[&anchor], Command::Promise(request), until, deadline).await
     }
 
     /// No disk refuses the verdict. The resolves of its locks wait for room (rule S10).

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use super::built_files::Admitted;
 use super::errors::{self, Outcome};
+use super::fences::AdmitUntil;
 use super::replica::{Core, Replica, floors_of, span_of};
 use super::requests::{Attempt, now};
 use crate::engine::View;
@@ -76,7 +77,8 @@ impl Replica {
                      view: &dyn StateView,
                      clock: &mut dyn FnMut() -> Timestamp| {
             let admission = leader.admit_prepare(&request, floors, view, clock, admitted_at)?;
-            Ok(self.unless_late(admission, leader, request.admit_until))
+            let until = AdmitUntil::of(request.txn.as_ref(), request.admit_until);
+            Ok(self.unless_late(admission, leader, until))
         };
         let is_short = request.writes.len() <= SHORT_KEYS_MAX;
         self.write(epoch, (&keys, &[], is_short), &admit, deadline).await
@@ -99,7 +101,8 @@ impl Replica {
                      view: &dyn StateView,
                      clock: &mut dyn FnMut() -> Timestamp| {
             let admission = leader.admit_commit(&request, floors, view, clock)?;
-            Ok(self.unless_late(admission, leader, request.admit_until))
+            let until = AdmitUntil::of(request.txn.as_ref(), request.admit_until);
+            Ok(self.unless_late(admission, leader, until))
         };
         let is_short = request.writes.len() + request.checks.len() <= SHORT_KEYS_MAX
             && request.checks.iter().all(|check| check.end.is_empty());
@@ -235,7 +238,7 @@ impl Replica {
         body: Command,
         deadline: Instant,
     ) -> Outcome {
-        self.replicate_until(epoch, keys, body, 0, deadline).await
+        self.replicate_until(epoch, keys, body, AdmitUntil::ANY_TIME, deadline).await
     }
 
     /// Like [`Self::replicate`], for a step of a commit that has a deadline (rule E8).
@@ -244,7 +247,7 @@ impl Replica {
         epoch: Option<pb::Epoch>,
         keys: &[&Bytes],
         body: Command,
-        admit_until: u64,
+        admit_until: AdmitUntil,
         deadline: Instant,
     ) -> Outcome {
         let mut proposed = None;
@@ -284,9 +287,9 @@ impl Replica {
     ) -> Outcome {
         let anchor = request.txn.as_ref().map(|txn| txn.anchor.clone()).unwrap_or_default();
         let sealed_at = self.node.clock.now().0;
+        let until = AdmitUntil::of(request.txn.as_ref(), request.admit_until);
         let seal = pb::SealCommand { txn: request.txn, keys: request.keys, sealed_at };
-        self.replicate_until(epoch, &[&anchor], Command::Seal(seal), request.admit_until, deadline)
-            .await?;
+        self.replicate_until(epoch, &[&anchor], Command::Seal(seal), until, deadline).await?;
         let term = self.lead()?;
         let mut core = self.core.lock();
         match self.leader(&mut core, term)? {

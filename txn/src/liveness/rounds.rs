@@ -20,6 +20,8 @@ pub struct Asking {
     pub epoch: u64,
     /// The digest of the states that the node knows.
     pub digest: u64,
+    /// The latest deadline of the epoch, as a timestamp (rule E8).
+    pub admit_until: u64,
 }
 
 /// What has happened since the driver last asked.
@@ -318,6 +320,7 @@ impl Rounds {
                 epoch: if may_ask(peer.reached_at) { asking.epoch } else { 0 },
                 silent: self.silent().map(|node| node.0).collect(),
                 digest: asking.digest,
+                admit_until: asking.admit_until,
             };
             let message = pb::Liveness {
                 from_node: self.node.0,

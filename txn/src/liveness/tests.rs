@@ -16,7 +16,7 @@ use crate::config::{
 const HOLDER: NodeId = NodeId(1);
 const SUPPORTER: NodeId = NodeId(2);
 const LIFE: u64 = 77;
-const WELL: Asking = Asking { is_well: true, epoch: 5, digest: 0 };
+const WELL: Asking = Asking { is_well: true, epoch: 5, digest: 0, admit_until: 0 };
 
 fn round_in(message: pb::Liveness) -> pb::Round {
     let Some(Body::Round(round)) = message.body else { panic!("not a round") };

@@ -51,6 +51,18 @@ async fn the_grantor_ends_a_silent_epoch_before_it_hands_over() {
     cluster.stop().await;
 }
 
+/// E8
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rounds_bring_later_deadlines_to_every_node() {
+    let cluster = Cluster::start(3).await;
+    for holder in cluster.live().map(|node| node.epochs()) {
+        let sent = holder.latest_deadline(valid_epoch(holder).await);
+        let is_later = |epochs: &Epochs| epochs.latest_deadline(holder.newest()) > sent;
+        cluster.wait_until_all_know("the deadline is later", is_later).await;
+    }
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clean_stop_leaves_a_fenced_epoch() {
     let mut cluster = Cluster::start(1).await;

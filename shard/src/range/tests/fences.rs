@@ -1,12 +1,16 @@
 //! The deadlines of commits, and the fences that rely on them.
 
+use quorate_proto::NodeEpoch;
 use quorate_txn::injected_bugs::Bug;
 
 use super::*;
 
+const EPOCH: NodeEpoch = NodeEpoch { node: NodeId(7), number: 10 };
+
 fn until(mut commit: Ask, deadline: Timestamp) -> Ask {
     if let Ask::Commit(request) = &mut commit {
         request.admit_until = deadline.0;
+        request.txn.as_mut().expect("it has one").epoch = EPOCH.to_pb();
     }
     commit
 }
@@ -33,6 +37,23 @@ async fn no_commit_is_admitted_after_its_deadline() {
     assert!(!admits_a_late_commit().await);
     Bug::LateCommitAdmitted.inject();
     assert!(admits_a_late_commit().await, "the planted mistake is found");
+}
+
+/// E8
+#[tokio::test]
+async fn a_slow_commit_is_admitted_while_the_rounds_of_its_epoch_bring_deadlines() {
+    let mut bench = Bench::new(None).await;
+    let epochs = bench.ranges.epochs.clone();
+    let sent = bench.now();
+    let [slow, too_slow] = [(1, "a"), (2, "b")].map(|(id, key)| until(bench.commit(id, key), sent));
+    epochs.note_deadline(EPOCH, sent.bound_after(5 * STEP));
+    epochs.note_deadline(EPOCH, sent);
+    bench.physical.advance(3 * STEP);
+    assert!(matches!(bench.carry_out(slow).await, Answer::Commit(_)));
+    bench.physical.advance(3 * STEP);
+    assert!(matches!(bench.carry_out(too_slow.clone()).await, Answer::Error(_)));
+    epochs.note_deadline(NodeEpoch { number: 11, ..EPOCH }, Timestamp::MAX);
+    assert!(matches!(bench.carry_out(too_slow).await, Answer::Error(_)), "that is another epoch");
 }
 
 /// Whether a fence is answered while an earlier proposal is not applied.
