@@ -297,6 +297,10 @@ pub enum Bug {
     EndedTakenForFenced,
     /// E10: the locks of a silent node are freed before its epoch has ended.
     SilenceFreesLocks,
+    /// E11: table locks count in a first epoch although the lease from before it had expired.
+    SwitchHidesGap,
+    /// E11: a commit from before epochs goes on without a deadline in the first epoch.
+    OldCommitsUnbounded,
     /// E10: the locks of an ended epoch stay.
     DeadLocksKept,
     /// W9: an advisory lock is taken as soon as its holder's epoch has ended.

@@ -37,6 +37,7 @@
 pub mod active_readers;
 pub mod advisory;
 pub mod advisory_keys;
+mod before_epochs;
 pub mod buffer;
 mod certainty;
 pub mod changes;

@@ -36,6 +36,7 @@ use crate::Gateway;
 use crate::executor::{Executor, Hello, Situation};
 
 mod epochs;
+mod switch;
 
 struct NoSql;
 

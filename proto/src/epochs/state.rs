@@ -57,6 +57,9 @@ impl fmt::Display for NodeEpoch {
 }
 
 impl pb::EpochState {
+    /// The number under which the time before a node's first epoch ends.
+    pub const BEFORE_EPOCHS: u64 = 1;
+
     /// The epoch that has begun and not ended.
     pub fn live(&self) -> Option<NodeEpoch> {
         (self.begun > self.ended).then(|| NodeEpoch::new(NodeId(self.node_id), self.begun))
@@ -70,6 +73,11 @@ impl pb::EpochState {
     /// Whether the node was a member before the cluster had epochs, and has begun none.
     pub fn is_before_epochs(&self) -> bool {
         self.begun == 0
+    }
+
+    /// Whether such a node has begun its first epoch, and that has not ended.
+    pub fn is_in_first_epoch(&self) -> bool {
+        self.ended == Self::BEFORE_EPOCHS
     }
 
     /// Whether an epoch of this node has ended. After a recovery (rule U1), the row may never have

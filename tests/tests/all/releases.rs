@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_planner::program::ProgramEngine;
 use quorate_proto::tls::incoming::Guests;
-use quorate_proto::{Feature, NEWEST_FORMAT};
+use quorate_proto::{Feature, NEWEST_FORMAT, pb};
 use quorate_shard::disk::Reserve;
 use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::{Node, Start, Storage, SystemClock, server};
@@ -78,6 +78,58 @@ async fn a_held_format_refuses_newer_features_until_the_node_restarts_without_it
     cluster.restart_with(0, plain);
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     client.batch_execute(newer).await.expect("it waits for the format");
+}
+
+/// Whether three nodes hold an epoch, and nothing in the way from before.
+async fn all_have_switched(cluster: &Cluster) -> bool {
+    let report = pb::node_request::Body::Report(pb::ReportRequest::default());
+    let Ok(pb::node_response::Body::Report(report)) =
+        cluster::ask(cluster.rpc_addr(0), report).await
+    else {
+        return false;
+    };
+    report.epochs.iter().filter(|row| row.has_switched && row.live().is_some()).count() == 3
+}
+
+/// E11
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_and_their_locks_outlast_the_rise_to_epochs() {
+    let _permit = permit::light().await;
+    // The first node has all ranges, so the restart of the last one moves nothing.
+    let mut options = Options::replicated(3, 1).steady();
+    let plain = options.args.clone();
+    options.args.extend([String::from("--max-format"), (Feature::Epochs.format() - 1).to_string()]);
+    let mut cluster = Cluster::start(options).await;
+    let release = |cluster: &mut Cluster, node| {
+        assert!(cluster.terminate(node).success());
+        cluster.restart_with(node, plain.clone());
+    };
+    release(&mut cluster, 0);
+    release(&mut cluster, 1);
+    let writer = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let owner = bank::connect(&cluster.url(1)).await.expect("it answers");
+    text(&writer, "CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE u (n int)").await;
+    text(&writer, "INSERT INTO t VALUES (1)").await;
+    for client in [&writer, &owner] {
+        text(client, "SET quorate.repeat_transactions = off").await;
+        text(client, "BEGIN").await;
+    }
+    text(&writer, "SELECT FROM t WHERE n = 1 FOR UPDATE; INSERT INTO t VALUES (2)").await;
+    text(&owner, "LOCK TABLE u; SELECT pg_advisory_xact_lock(7); INSERT INTO u VALUES (3)").await;
+
+    release(&mut cluster, 2);
+    wait_until_async("all have switched", PATIENCE, async || all_have_switched(&cluster).await)
+        .await;
+    let other = bank::connect(&cluster.url(2)).await.expect("it answers");
+    assert_eq!(text(&other, "SELECT pg_try_advisory_lock(7)").await, "f");
+    for refused in ["SELECT FROM t WHERE n = 1 FOR UPDATE", "LOCK TABLE u IN ROW SHARE MODE"] {
+        let error = other.batch_execute(&format!("BEGIN; {refused} NOWAIT")).await;
+        assert_eq!(bank::sqlstate(&error.expect_err(refused)), "55P03", "{refused}");
+        text(&other, "ROLLBACK").await;
+    }
+    text(&writer, "COMMIT").await;
+    text(&owner, "COMMIT").await;
+    assert_eq!(text(&other, "TABLE t UNION ALL TABLE u ORDER BY 1").await, "1\n2\n3");
 }
 
 #[test]

@@ -13,7 +13,7 @@ pub const RULES_PATH: &str = "docs/protocol.md";
 const RULES: [(char, usize, usize); 21] = [
     ('T', 1, 5),
     ('L', 1, 10),
-    ('E', 1, 10),
+    ('E', 1, 11),
     ('P', 1, 20),
     ('W', 1, 10),
     ('D', 1, 10),

@@ -201,7 +201,7 @@ impl Grantor {
                 state = grant.end(now);
             } else if grant.state.is_before_epochs() {
                 // The time before epochs needs a fence like one that has ended.
-                state.ended = 1;
+                state.ended = pb::EpochState::BEFORE_EPOCHS;
                 state.admitted_until = now.clock.bound_after(OLD_CALLS_LIVE).0;
             }
         } else {

@@ -53,8 +53,8 @@ impl KvClient {
         let rows = Txn::begin(self.clone(), true).scan_all(all).await?;
         let leases =
             rows.iter().map(|(lease, _)| lease).filter(|_| !Bug::OwnersUnasked.is_injected());
-        let current = self.table_locks.leases.current(self.epochs().newest());
-        let others = leases.filter(|lease| Some(*lease) != current.as_ref());
+        let epoch = self.epochs().newest();
+        let others = leases.filter(|lease| !self.table_locks.leases.is_used(lease, epoch));
         for lists in try_join_all(others.map(|lease| self.locks_under(lease))).await? {
             lists.iter().for_each(|list| self.table_locks.note(list));
         }

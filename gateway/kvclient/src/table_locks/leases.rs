@@ -75,13 +75,24 @@ impl Leases {
         self.inquiries.load(Ordering::SeqCst)
     }
 
+    fn lists_under(&self, lease: &Bytes) -> Vec<pb::TableLocksRequest> {
+        let owners = Vec::from_iter(self.owners.lock().values().filter_map(Weak::upgrade));
+        owners.iter().map(|owner| owner.list()).filter(|list| list.lease == *lease).collect()
+    }
+
+    /// Whether this gateway uses a lease in this epoch. One from before epochs stays for as long as
+    /// sessions hold locks under it (rule E11).
+    pub fn is_used(&self, lease: &Bytes, epoch: NodeEpoch) -> bool {
+        self.current(epoch).as_ref() == Some(lease)
+            || !epoch.is_none() && epoch_of(lease).is_none() && !self.lists_under(lease).is_empty()
+    }
+
     /// The locks under a lease. Every acquisition that is not among them starts again.
     pub fn report(&self, lease: &Bytes, epoch: NodeEpoch) -> pb::TableLocksResponse {
         self.inquiries.fetch_add(1, Ordering::SeqCst);
-        let owners = Vec::from_iter(self.owners.lock().values().filter_map(Weak::upgrade));
-        let lists = owners.iter().map(|owner| owner.list()).filter(|list| list.lease == *lease);
-        let has_lease = self.current(epoch).as_ref() == Some(lease);
-        pb::TableLocksResponse { busy: None, has_lease, lists: lists.collect(), epoch: 0 }
+        let lists = self.lists_under(lease);
+        let has_lease = self.is_used(lease, epoch);
+        pb::TableLocksResponse { busy: None, has_lease, lists, epoch: 0 }
     }
 }
 

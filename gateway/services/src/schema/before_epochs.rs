@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use quorate_kvclient::copies::Lease;
 use quorate_kvclient::internal::write_all;
 use quorate_kvclient::retry::retrying_idempotent;
 use quorate_kvclient::sender::Outgoing;
@@ -79,6 +80,15 @@ pub(super) fn end_of_lease(kv: &KvClient, epoch: NodeEpoch) -> Duration {
 /// How long the lease of another gateway may last.
 pub(super) fn longest_lease() -> Duration {
     long_leases::lease(CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100)
+}
+
+/// Whether an epoch is the node's first, and has begun while its lease from before had time left.
+/// Then no table lock has left this gateway out (rule E11).
+pub(super) fn is_continued(kv: &KvClient, last: Lease, epoch: NodeEpoch) -> bool {
+    let is_first = |row: pb::EpochState| row.is_in_first_epoch() && row.begun == epoch.number;
+    last.epoch.is_none()
+        && (kv.clock().monotonic() < last.until || Bug::SwitchHidesGap.is_injected())
+        && kv.epochs().state(epoch.node).is_some_and(is_first)
 }
 
 /// The key of the mark that this gateway must read with the catalog, if any.

@@ -219,8 +219,10 @@ impl CatalogStore {
                 Box::pin(before_epochs::remove_mark(&txn, mark, value)).await?;
             } else if *knows_locks != Some(epoch) {
                 // Rule W6: the owners have not asked it for their table locks either.
+                let last = self.pins.lock().lease();
+                let has_gap = !before_epochs::is_continued(&self.kv, last, epoch);
                 Box::pin(self.kv.learn_table_locks()).await?;
-                if self.is_loaded() {
+                if has_gap && self.is_loaded() {
                     self.kv.table_locks.invalidate();
                 }
                 *knows_locks = Some(epoch);
