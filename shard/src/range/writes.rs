@@ -264,6 +264,11 @@ impl Replica {
                 if !leader.serves() {
                     return Err(errors::no_lease(self.range));
                 }
+                // Rule L3. A refusal would only lengthen the sender's pauses.
+                let pause = self.node.clock.wait_until_passed(self.group.lease().propose_after);
+                if !pause.is_zero() {
+                    return Ok(Attempt::Pause(pause));
+                }
                 self.check_deadline(leader, admit_until)?;
                 if let Some(body) = body.take() {
                     proposed = Some(self.propose(&mut core, term, None, body)?);

@@ -74,3 +74,21 @@ fn an_answered_commit_is_waited_for_and_holds_no_row_lock() {
     let (alone, _) = answered_commit();
     assert!(matches!(try_lock(&alone, 8, "a1"), Locking::Refuse(_)), "the planted bug shows");
 }
+
+/// L3: after a refusal, the sender would pause for longer than the leader has to.
+#[tokio::test]
+async fn a_step_of_a_recovery_waits_until_a_new_leader_may_propose() {
+    let mut bench = Bench::new(None).await;
+    let propose_after = bench.now().bound_after(STEP);
+    let group = &bench.replica.group;
+    group.publish(crate::raft::LeaseState { propose_after, ..group.lease() });
+    let txn = Some(meta(1, "a", bench.now()));
+    let closed =
+        bench.begin(Ask::Close(pb::CloseRequest { txn, key: key("a"), record: true })).await;
+    bench.physical.advance(2 * STEP);
+    while !closed.is_finished() {
+        tokio::task::yield_now().await;
+        pass(&mut bench.driver);
+    }
+    assert!(matches!(closed.await, Ok(Answer::Close(_))));
+}
