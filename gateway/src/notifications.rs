@@ -441,7 +441,7 @@ impl Notifications {
     pub async fn broadcast(&self) {
         let request = pb::BarrierRequest { notified: true, ..pb::BarrierRequest::default() };
         let sender = self.kv.sender();
-        let asked = sender.connector().nodes().into_iter().map(|node| {
+        let asked = sender.gateways().map(|node| {
             let body = node_request::Body::Barrier(request.clone());
             sender.ask_unless_down(node, body, NOTIFY_TIMEOUT)
         });

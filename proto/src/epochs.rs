@@ -5,12 +5,12 @@ mod state;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 pub use state::NodeEpoch;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::{NodeId, Timestamp, TxnId, pb};
 
@@ -56,17 +56,9 @@ struct Known {
 }
 
 impl Known {
-    /// Whether the row of an epoch's node says something of its number.
-    fn says(&self, epoch: NodeEpoch, test: fn(&pb::EpochState, u64) -> bool) -> bool {
-        !epoch.is_none() && self.states.get(&epoch.node).is_some_and(|row| test(row, epoch.number))
-    }
-
     fn has_ended(&self, epoch: NodeEpoch) -> bool {
-        self.says(epoch, pb::EpochState::has_ended)
-    }
-
-    fn is_fenced(&self, epoch: NodeEpoch) -> bool {
-        self.says(epoch, pb::EpochState::is_fenced)
+        let row = self.states.get(&epoch.node);
+        !epoch.is_none() && row.is_some_and(|row| row.has_ended(epoch.number))
     }
 
     fn is_lost(&self, epoch: NodeEpoch) -> bool {
@@ -78,13 +70,15 @@ impl Known {
 /// The handle of a node and its gateway. The node begins, renews and ends the epochs.
 ///
 /// # Invariants
-/// * An epoch that is lost, ended or fenced stays so.
+/// * An epoch that is lost or ended stays so.
 /// * Waiters are woken when their answer may differ, and not by each renewal.
+/// * They are woken in a fixed order (rule X1). One `watch` channel for all would shuffle them.
 pub struct Epochs {
     node: NodeId,
     now: Box<dyn Fn() -> Duration + Send + Sync>,
-    known: watch::Sender<Known>,
-    changes: watch::Sender<()>,
+    known: RwLock<Known>,
+    changed: Notify,
+    subscribers: Mutex<Vec<watch::Sender<()>>>,
     /// The ids that run here, each with the number of its registrations.
     running: Mutex<HashMap<u128, usize>>,
 }
@@ -93,6 +87,10 @@ impl fmt::Debug for Epochs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Epochs({})", self.newest())
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// An id counts as running until this is dropped.
@@ -105,7 +103,7 @@ pub struct Registered {
 
 impl Drop for Registered {
     fn drop(&mut self) {
-        let mut running = self.epochs.running();
+        let mut running = lock(&self.epochs.running);
         if let Some(count @ 2..) = running.remove(&self.id) {
             running.insert(self.id, count - 1);
         }
@@ -119,29 +117,44 @@ impl Epochs {
         Arc::new(Self {
             node,
             now: Box::new(now),
-            known: watch::Sender::new(Known { held, ..Known::default() }),
-            changes: watch::Sender::new(()),
+            known: RwLock::new(Known { held, ..Known::default() }),
+            changed: Notify::new(),
+            subscribers: Mutex::default(),
             running: Mutex::default(),
         })
     }
 
+    fn known(&self) -> RwLockReadGuard<'_, Known> {
+        self.known.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Changes what is known. `change` returns whether that concerns any waiter.
     fn update(&self, change: impl FnOnce(&mut Known) -> bool) -> bool {
-        let has_changed = self.known.send_if_modified(change);
+        let has_changed = change(&mut self.known.write().unwrap_or_else(PoisonError::into_inner));
         if has_changed {
-            self.changes.send_replace(());
+            self.changed.notify_waiters();
+            lock(&self.subscribers).retain(|subscriber| subscriber.send(()).is_ok());
         }
         has_changed
     }
 
-    async fn until(&self, holds: impl FnMut(&Known) -> bool) {
-        // The sender is this value's own.
-        let _ = self.known.subscribe().wait_for(holds).await;
+    async fn until(&self, holds: impl Fn(&Known) -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if holds(&self.known()) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Signals each begin, end and fence, the end of a lapse, and each change of silence.
     pub fn changes(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
+        let (subscriber, changes) = watch::channel(());
+        let mut subscribers = lock(&self.subscribers);
+        subscribers.retain(|subscriber| !subscriber.is_closed());
+        subscribers.push(subscriber);
+        changes
     }
 
     // ------------------------------------------------------------ the epoch of this process
@@ -159,7 +172,7 @@ impl Epochs {
 
     /// The epoch that is valid now.
     pub fn current(&self) -> Option<NodeEpoch> {
-        let known = self.known.borrow();
+        let known = self.known();
         self.check(&known, known.held.epoch).ok().map(|_| known.held.epoch)
     }
 
@@ -175,7 +188,7 @@ impl Epochs {
 
     /// The last epoch that this process has begun, valid or not.
     pub fn newest(&self) -> NodeEpoch {
-        self.known.borrow().held.epoch
+        self.known().held.epoch
     }
 
     /// Whether this process may use an epoch now. Check before and after a read (rule E1).
@@ -188,7 +201,7 @@ impl Epochs {
     /// # Errors
     /// Nothing may be sent under this epoch now.
     pub fn admit_until(&self, epoch: NodeEpoch) -> Result<Timestamp, NotValid> {
-        self.check(&self.known.borrow(), epoch)
+        self.check(&self.known(), epoch)
     }
 
     /// Waits until an epoch of this process is over for good.
@@ -207,7 +220,7 @@ impl Epochs {
 
     /// After [`Self::retire`]: whether the commits are settled.
     pub fn retired(&self) -> Option<bool> {
-        self.known.borrow().held.retired
+        self.known().held.retired
     }
 
     /// Stops using the newest epoch, before the next one is asked for.
@@ -249,22 +262,12 @@ impl Epochs {
 
     /// Whether an epoch is known to have ended. [`NodeEpoch::NONE`] never has.
     pub fn has_ended(&self, epoch: NodeEpoch) -> bool {
-        self.known.borrow().has_ended(epoch)
+        self.known().has_ended(epoch)
     }
 
     /// Waits for [`Self::has_ended`].
     pub async fn ended(&self, epoch: NodeEpoch) {
         self.until(|known| known.has_ended(epoch)).await;
-    }
-
-    /// Whether an epoch is known to be fenced. [`NodeEpoch::NONE`] never is.
-    pub fn is_fenced(&self, epoch: NodeEpoch) -> bool {
-        self.known.borrow().is_fenced(epoch)
-    }
-
-    /// Waits for [`Self::is_fenced`].
-    pub async fn fenced(&self, epoch: NodeEpoch) {
-        self.until(|known| known.is_fenced(epoch)).await;
     }
 
     /// Records the deadline that the holder of an epoch has sent in a round.
@@ -278,7 +281,7 @@ impl Epochs {
 
     /// The latest deadline that an epoch of any node is known to have got, or zero (rule E8).
     pub fn latest_deadline(&self, epoch: NodeEpoch) -> Timestamp {
-        let known = self.known.borrow();
+        let known = self.known();
         let own = (known.held.epoch, known.held.admit_until);
         let (of, deadline) = known.deadlines.get(&epoch.node).copied().unwrap_or(own);
         if of == epoch { deadline } else { Timestamp::ZERO }
@@ -286,17 +289,18 @@ impl Epochs {
 
     /// The row of a node, as far as it is known here.
     pub fn state(&self, node: NodeId) -> Option<pb::EpochState> {
-        self.known.borrow().states.get(&node).copied()
+        self.known().states.get(&node).copied()
     }
 
-    /// The rows that are known here. Only the leader of the meta range has a complete list.
+    /// The rows that are known here. Only the leader of the meta range has a complete list, and
+    /// only its rows prove a fence: these may mix in some from before a recovery (rule U1).
     pub fn states(&self) -> Vec<pb::EpochState> {
-        self.known.borrow().states.values().copied().collect()
+        self.known().states.values().copied().collect()
     }
 
     /// A number that differs between nodes that know other rows.
     pub fn digest(&self) -> u64 {
-        let known = self.known.borrow();
+        let known = self.known();
         let rows = known.states.values();
         let numbers =
             rows.flat_map(|row| [row.begun, row.ended, row.fenced, row.has_switched.into()]);
@@ -320,7 +324,7 @@ impl Epochs {
 
     /// Whether some member may still hold advisory locks from before epochs.
     pub fn has_old_holders(&self) -> bool {
-        let known = self.known.borrow();
+        let known = self.known();
         known.states.is_empty() || known.states.values().any(|row| !row.has_switched)
     }
 
@@ -333,7 +337,7 @@ impl Epochs {
 
     /// What is known of a node if it is silent. That is a hint, and permits taking nothing.
     pub fn silence(&self, node: NodeId) -> Option<Silence> {
-        self.known.borrow().silent.get(&node).copied()
+        self.known().silent.get(&node).copied()
     }
 
     /// Whether the short promise to a node has expired here.
@@ -360,13 +364,9 @@ impl Epochs {
 
     // ------------------------------------------------------------ what runs here
 
-    fn running(&self) -> MutexGuard<'_, HashMap<u128, usize>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a lock owner, a coordinator or a build, before its id is first sent or stored.
     pub fn register(self: &Arc<Self>, id: u128) -> Registered {
-        *self.running().entry(id).or_default() += 1;
+        *lock(&self.running).entry(id).or_default() += 1;
         Registered { epochs: self.clone(), id }
     }
 
@@ -374,7 +374,7 @@ impl Epochs {
     pub fn answer(&self, request: &pb::InquireRequest) -> pb::InquireResponse {
         let epoch = NodeEpoch::from_pb(request.epoch);
         let is_holder = !epoch.is_none() && epoch == self.newest();
-        let running = self.running();
+        let running = lock(&self.running);
         let may_run = |id: &&Bytes| {
             !is_holder || TxnId::from_bytes(id).is_some_and(|id| running.contains_key(&id.0))
         };
@@ -384,7 +384,8 @@ impl Epochs {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
+    use futures::stream::FuturesUnordered;
+    use futures::{FutureExt as _, StreamExt as _};
 
     use super::*;
 
@@ -412,7 +413,20 @@ mod tests {
         epochs.renew(FIRST.number, 3 * NOW, Timestamp(9));
         assert_eq!(epochs.current(), None);
         assert!(epochs.lost(FIRST).now_or_never().is_some());
-        assert!(epochs.has_ended(FIRST) && !epochs.is_fenced(FIRST));
+        assert!(epochs.has_ended(FIRST));
+    }
+
+    #[tokio::test]
+    async fn waiters_are_woken_in_the_order_of_their_arrival() {
+        let epochs = &Epochs::new(NODE, || NOW);
+        let wait = |number: u32| async move {
+            epochs.silent(NODE).await;
+            number
+        };
+        let mut waiters = FuturesUnordered::from_iter((0..32).map(wait));
+        assert_eq!(waiters.next().now_or_never(), None);
+        epochs.set_silent([(NODE, Silence::Down)].into());
+        assert_eq!(waiters.collect::<Vec<_>>().await, Vec::from_iter(0..32));
     }
 
     #[test]

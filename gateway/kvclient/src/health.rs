@@ -75,11 +75,20 @@ impl NodeHealth {
             && self.answered_at.lock().get(&node).is_none_or(|at| now >= *at + ANSWER_TTL)
     }
 
+    /// Whether another node's epoch has ended, and it has begun no other. While it starts again,
+    /// its port takes calls that nobody answers yet.
+    pub(super) fn has_stopped(&self, node: NodeId) -> bool {
+        let row = self.connector.epochs().state(node);
+        row.is_some_and(|row| row.has_ended(row.begun) && row.begun != 0)
+            && self.connector.this_node() != Some(node)
+    }
+
     /// Whether a node is suspected to be down. Callers that will not call the node use this instead
     /// of [`Self::claim_probe`].
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
         let now = self.clock.monotonic();
         self.is_unreachable(node, now)
+            || self.has_stopped(node)
             || self.suspects.lock().get(&node).is_some_and(|suspect| now < suspect.avoided_until)
     }
 
@@ -120,7 +129,7 @@ impl NodeHealth {
     /// suspicion expires, the first caller probes the node while the others keep avoiding it.
     pub(super) fn claim_probe(&self, node: NodeId) -> bool {
         let now = self.clock.monotonic();
-        if self.is_unreachable(node, now) {
+        if self.is_unreachable(node, now) || self.has_stopped(node) {
             return true;
         }
         match self.suspects.lock().get_mut(&node) {

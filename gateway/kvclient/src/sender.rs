@@ -137,6 +137,11 @@ impl Sender {
         }
     }
 
+    /// The nodes whose gateways may have sessions, as far as that is known here.
+    pub fn gateways(&self) -> impl Iterator<Item = NodeId> {
+        self.connector.nodes().into_iter().filter(|node| !self.health.has_stopped(*node))
+    }
+
     /// The ids of which the holder of an epoch says that they run no more (rule E10). Without an
     /// answer there are none.
     pub async fn inquire(&self, epoch: NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {

@@ -86,11 +86,6 @@ impl pb::EpochState {
         number <= self.ended || number < self.begun
     }
 
-    /// Whether an epoch of this node is fenced.
-    pub fn is_fenced(&self, number: u64) -> bool {
-        number <= self.fenced || number < self.begun && !self.needs_fence()
-    }
-
     /// Takes from another copy of the row whatever is newer there.
     pub fn merge(&mut self, other: &Self) {
         self.node_id = other.node_id;

@@ -10,6 +10,7 @@ use quorate_proto::epochs::Silence;
 use quorate_proto::relay::Relayed;
 use quorate_proto::{Connector, Epochs, NodeId, NodeService, RemoteNode, pb};
 use quorate_txn::injected_bugs::Bug;
+use tokio::sync::Notify;
 
 use super::reach::Reach;
 use crate::transport::local::Router;
@@ -93,6 +94,8 @@ pub struct NodeConnector {
     remotes: Mutex<HashMap<NodeId, (String, Arc<RemoteNode>)>>,
     /// What the pings have shown.
     pub(super) reach: RwLock<Reach>,
+    /// A node that has missed its last ping has sent one itself.
+    pub(super) returned: Notify,
     /// What the rounds have shown, which is sooner.
     epochs: Arc<Epochs>,
     /// The node's folder has a format that serves.
@@ -114,6 +117,7 @@ impl NodeConnector {
             unsaved: AtomicBool::new(false),
             remotes: Mutex::default(),
             reach: RwLock::default(),
+            returned: Notify::new(),
             epochs,
             are_ranges_open: AtomicBool::new(false),
         })
@@ -183,6 +187,23 @@ impl NodeConnector {
         let remote = Arc::new(RemoteNode::of(node, addr.clone()));
         remotes.insert(node, (addr, remote.clone()));
         Some(remote)
+    }
+
+    /// Records that a node has sent a ping.
+    pub(super) fn note_ping_from(&self, node: NodeId) {
+        let mut reach = self.reach.write();
+        reach.note_ping_from(node);
+        if reach.has_missed_ping(node) {
+            self.returned.notify_one();
+        }
+    }
+
+    /// Whether a call to a node may be answered, directly or through a peer.
+    pub(super) fn may_reach(&self, node: NodeId) -> bool {
+        match self.epochs.silence(node) {
+            Some(silence) => matches!(silence, Silence::ReachedBy(_)),
+            None => !self.has_missed_ping(node),
+        }
     }
 
     /// The book, if anything in it is newer than at the last call.
@@ -260,6 +281,20 @@ impl Resolver for NodeConnector {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_silent_node_is_reached_while_a_peer_hears_it() {
+        let epochs = Epochs::new(NodeId(1), std::time::Duration::default);
+        let connector = NodeConnector::new(NodeId(1), None, epochs.clone());
+        let peer = NodeId(2);
+        assert!(connector.may_reach(peer));
+        connector.reach.write().note_miss(peer, false);
+        assert!(!connector.may_reach(peer));
+        epochs.set_silent([(peer, Silence::ReachedBy(NodeId(3)))].into());
+        assert!(connector.may_reach(peer));
+        epochs.set_silent([(peer, Silence::Unreached)].into());
+        assert!(!connector.may_reach(peer));
+    }
 
     #[test]
     fn a_moved_node_is_reached_at_its_new_address() {

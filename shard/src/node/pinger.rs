@@ -27,6 +27,20 @@ fn missed_in(reply: &pb::Reply) -> Option<pb::MissedPings> {
 
 impl Node {
     pub(super) async fn ping_on(&self) {
+        futures::join!(self.ping_at_intervals(), self.ping_returned());
+    }
+
+    /// Pings a node that is back at once. Until then, calls to it would go through a peer, which
+    /// may be the next one to stop.
+    pub(super) async fn ping_returned(&self) {
+        loop {
+            self.connector.returned.notified().await;
+            let missed = self.connector.reach.read().missed().node_ids;
+            join_all(missed.into_iter().map(|node| self.still_takes_leads(NodeId(node)))).await;
+        }
+    }
+
+    async fn ping_at_intervals(&self) {
         loop {
             tokio::select! {
                 biased;

@@ -18,8 +18,8 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as RangeAnswer;
 use quorate_proto::trace::Instrument as _;
 use quorate_proto::{
-    CallError, Connector as _, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp,
-    TxnId, child_span, pb,
+    CallError, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp, TxnId, child_span,
+    pb,
 };
 use quorate_txn::before_epochs::OLD_CALLS_LIVE;
 use quorate_txn::clock::NodeClock;
@@ -241,9 +241,8 @@ impl Node {
             })) => NodeId(hint.leader_node_id),
             _ => return response,
         };
-        // A leader that is silent towards this node too has most likely lost leadership.
-        let is_silent = self.epochs().is_silent(leader) || self.connector.has_missed_ping(leader);
-        if leader.0 == 0 || leader == self.id() || is_silent {
+        // A leader that this node does not reach either has most likely lost leadership.
+        if leader.0 == 0 || leader == self.id() || !self.connector.may_reach(leader) {
             return response;
         }
         let left = deadline.saturating_duration_since(Instant::now());
@@ -339,7 +338,7 @@ impl Node {
                 };
                 if refusal.is_none() {
                     if let Some(asking) = &request.node {
-                        self.connector.reach.write().note_ping_from(NodeId(asking.node_id));
+                        self.connector.note_ping_from(NodeId(asking.node_id));
                     }
                     self.learn(request.node.as_slice()).await;
                 }

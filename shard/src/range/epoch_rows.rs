@@ -102,6 +102,6 @@ mod tests {
         let rows = write(&engine, |view, batch| recover(&plan, view, batch));
         assert!(rows.iter().all(|row| row.live().is_some() && row.needs_fence()));
         assert!(rows[0].has_ended(10));
-        assert!(rows[1].has_ended(500) && !rows[1].is_fenced(500));
+        assert!(rows[1].has_ended(500));
     }
 }

@@ -302,8 +302,8 @@ fn a_restart_ends_the_epoch_at_once_and_covers_its_deadlines() {
     assert!(Timestamp(second.admitted_until) >= deadline.bound_after(MAX_CLOCK_OFFSET));
     assert_eq!(meta.renew(first, true), None);
     assert_eq!(meta.step(late_copy), second);
-    assert!(meta.step(Step::Fenced(second.ended)).is_fenced(first.begun));
-    assert!(!meta.step(Step::Fenced(second.begun)).is_fenced(second.begun));
+    assert_eq!(meta.step(Step::Fenced(second.ended)).fenced, first.begun);
+    assert_eq!(meta.step(Step::Fenced(second.begun)).fenced, first.begun);
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn a_settled_stop_fences_no_earlier_epoch() {
     let retire = |number| Step::Retire(pb::RetireEpoch { number, is_settled: true });
     let mut meta = Meta::new(None);
     let state = meta.step(meta.begin(LIFE));
-    assert!(meta.step(retire(state.begun)).is_fenced(state.begun));
+    assert_eq!(meta.step(retire(state.begun)).fenced, state.begun);
 
     let mut meta = Meta::new(Some(pb::EpochState { node_id: HOLDER.0, ..Default::default() }));
     let state = meta.step(meta.begin(LIFE));

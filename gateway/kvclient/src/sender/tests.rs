@@ -23,6 +23,7 @@ struct Pair {
     reaches_first: AtomicBool,
     calls_to_first: AtomicU64,
     awaits_jump: AtomicBool,
+    epochs: Arc<Epochs>,
 }
 
 struct Member(Arc<Pair>, NodeId);
@@ -91,6 +92,10 @@ impl Connector for Both {
         !self.0.awaits_jump.load(Ordering::Relaxed)
     }
 
+    fn epochs(&self) -> &Arc<Epochs> {
+        &self.0.epochs
+    }
+
     fn learn(&self, _nodes: &[pb::NodeInfo]) {}
 }
 
@@ -115,6 +120,7 @@ fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
         reaches_first: AtomicBool::default(),
         calls_to_first: AtomicU64::default(),
         awaits_jump: AtomicBool::default(),
+        epochs: Epochs::new(NodeId(2), Duration::default),
     });
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
     let sender = Sender::new(Arc::new(Both(pair.clone())), Arc::new(clock), Bytes::new());
@@ -203,6 +209,19 @@ async fn a_node_that_misses_pings_is_not_probed_by_a_request() {
     time.advance(ANSWER_TTL);
     sender.settle(request, timeout).await.expect("the second node passes it on");
     assert_eq!(asked(), 2);
+}
+
+/// A node that starts again answers no call until its folder is open.
+#[tokio::test]
+async fn a_node_that_has_stopped_is_not_asked_until_it_has_another_epoch() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
+    pair.reaches_first.store(true, Ordering::Relaxed);
+    for (begun, ended, calls, gateways) in [(0, 0, 1, 2), (10, 10, 0, 1), (20, 10, 1, 2)] {
+        pair.epochs.learn(&[pb::EpochState { node_id: 1, begun, ended, ..Default::default() }]);
+        sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
+        assert_eq!(pair.calls_to_first.swap(0, Ordering::Relaxed), calls);
+        assert_eq!(sender.gateways().count(), gateways);
+    }
 }
 
 /// The link to the leader is cut, but not the link between the other nodes.

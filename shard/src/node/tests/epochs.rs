@@ -25,7 +25,7 @@ async fn the_epoch_of_a_killed_grantor_ends_and_its_node_begins_another() {
     cluster.kill(i).await;
     cluster.wait_until_all_know("it is silent", |epochs| epochs.is_silent(first.node)).await;
     cluster.wait_until_all_know("its epoch ends", |epochs| epochs.has_ended(first)).await;
-    assert!(!cluster.any().epochs().is_fenced(first));
+    assert!(cluster.any().epochs().state(first.node).expect("a row").needs_fence());
     cluster.open(i, Start::Restart).await;
     let second = valid_epoch(cluster.nodes[i].as_ref().expect("it runs").epochs()).await;
     assert!(second > first);
@@ -72,7 +72,7 @@ async fn a_clean_stop_leaves_a_fenced_epoch() {
     assert_eq!(cluster.any().epochs().current(), None);
     until("it is fenced", || async {
         cluster.any().end_epoch().await;
-        cluster.any().epochs().is_fenced(first).then_some(())
+        cluster.any().epochs().state(first.node).filter(|row| row.fenced == first.number)
     })
     .await;
     cluster.kill(0).await;

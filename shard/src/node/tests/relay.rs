@@ -35,3 +35,19 @@ async fn a_follower_passes_on_what_it_is_asked_to() {
     .await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_back_is_pinged_without_waiting_for_its_turn() {
+    let cluster = Cluster::start(2).await;
+    let [first, second] = [0, 1].map(|i| cluster.nodes[i].clone().expect("it is open"));
+    let tasks = std::mem::take(&mut *first.tasks.lock());
+    tasks.iter().for_each(tokio::task::JoinHandle::abort);
+    futures::future::join_all(tasks).await;
+    first.connector.reach.write().note_miss(second.id(), false);
+    let is_missed = || first.connector.reach.read().has_missed_ping(second.id());
+    tokio::select! {
+        () = first.ping_returned() => unreachable!("it runs as long as the node"),
+        () = until("the first node has pinged", || async { (!is_missed()).then_some(()) }) => {}
+    }
+    cluster.stop().await;
+}
