@@ -66,14 +66,14 @@ impl fmt::Display for Stall {
 }
 
 impl Stall {
-    /// A planned outage fails nothing. Another may ask for a retry, or leave an outcome unknown.
+    /// A planned outage fails nothing. Another may leave an outcome unknown.
     pub(super) fn check(&self, outages: &[Outage]) -> Result<(), String> {
         let budget = of(outages, self.work);
         if self.longest > budget {
             return Err(format!("over the budget of {budget:?} for {outages:?}: {self}"));
         }
-        let allowed: &[&str] = if are_planned(outages) { &[] } else { &["40001", "40003"] };
-        match self.errors.iter().all(|error| allowed.iter().any(|code| error.starts_with(code))) {
+        let is_allowed = |error: &String| !are_planned(outages) && error.starts_with("40003");
+        match self.errors.iter().all(is_allowed) {
             true => Ok(()),
             false => Err(format!("an error that {outages:?} must not cause: {self}")),
         }
@@ -94,7 +94,7 @@ mod tests {
         let budget = of(&[Outage::Kill], Work::Rows);
         assert!(passes(Outage::Kill, budget, &["40003 unknown"]));
         assert!(!passes(Outage::Kill, budget + Duration::from_millis(1), &[]));
-        assert!(!passes(Outage::Kill, Duration::ZERO, &["XX000 internal"]));
+        assert!(!passes(Outage::Kill, Duration::ZERO, &["40001 retry"]));
         assert!(passes(Outage::Stop, Duration::ZERO, &[]));
         assert!(!passes(Outage::Stop, Duration::ZERO, &["40003 unknown"]));
     }

@@ -34,6 +34,8 @@ const REST_MAX_MS: u64 = 5_000;
 const CUT_SHORT_MS: u64 = 600;
 /// The longest duration of a long link cut.
 const CUT_LONG_MS: u64 = 6_000;
+/// The others have elected a leader by then, and the old one has not stepped down.
+const ELECTION_MS: std::ops::Range<u64> = 1_000..1_500;
 /// The duration of a pause, and of a cut that outlasts leases.
 const OUTAGE_MS: std::ops::Range<u64> = 2_000..10_000;
 /// How far a clock leaves the bound: up to a second no new leader begins below what was read;
@@ -89,7 +91,13 @@ impl Faults {
     async fn strike(&mut self, fault: Fault) {
         match fault {
             Fault::CutLinks => self.cut_links(),
-            Fault::CutOff => self.cut_off().await,
+            Fault::CutOff => self.cut_off(CUT_LONG_MS).await,
+            Fault::BriefCutOff => {
+                let cut_ms = self.rng.random_range(ELECTION_MS);
+                self.cut_off(cut_ms).await;
+            }
+            Fault::RestartBehindACut => self.restart_behind_a_cut(false).await,
+            Fault::RestartBehindAllCuts => self.restart_behind_a_cut(true).await,
             Fault::LongCut => self.cut_for_long().await,
             Fault::Pause => self.pause_machine().await,
             Fault::Stall => {
@@ -116,8 +124,7 @@ impl Faults {
             Fault::SlowDisk => self.slow_disk(),
             Fault::OlderCopy => self.put_an_older_copy_back().await,
             Fault::SchemaChange => drop(runtime::spawn(self.bank.clone().change_schema())),
-            Fault::MissedFence => Box::pin(self.miss_a_fence()).await,
-            Fault::LargeRow => Box::pin(self.write_large_row()).await,
+            Fault::Play(script) => Box::pin(self.play(script)).await,
             Fault::Calm => runtime::pause(CALM).await,
         }
     }
@@ -169,12 +176,35 @@ impl Faults {
     }
 
     /// Cuts a machine off. No other fault strikes meanwhile, so that the others can elect leaders.
-    async fn cut_off(&mut self) {
+    async fn cut_off(&mut self, cut_ms: u64) {
         let one = self.draw_machine().number;
+        self.isolate(one, cut_ms);
+        runtime::pause(Duration::from_millis(cut_ms)).await;
+    }
+
+    /// Cuts all links of the machine with this number.
+    pub(super) fn isolate(&self, one: usize, cut_ms: u64) {
         let others = self.machines.iter().map(|m| m.number).filter(|other| *other != one);
-        let links = others.flat_map(|other| [(one, other), (other, one)]).collect();
-        self.cut_for(links, CUT_LONG_MS);
-        runtime::pause(Duration::from_millis(CUT_LONG_MS)).await;
+        self.cut_for(others.flat_map(|other| [(one, other), (other, one)]).collect(), cut_ms);
+    }
+
+    /// Rule E5: a node restarts, and has lost its link to another when it looks for votes. The
+    /// third is still bound to that one, or else has lost it earlier. A crash would not do, because
+    /// the next start waits for its clock bound (rule T3).
+    async fn restart_behind_a_cut(&mut self, cuts_all: bool) {
+        let (restarted, far) = (self.draw_machine(), self.draw_machine().number);
+        let Some(life) = restarted.life().filter(|life| life.machine != far) else { return };
+        let both_ways = |one| [(one, far), (far, one)];
+        if cuts_all {
+            let others = self.machines.iter().map(|machine| machine.number);
+            let others = others.filter(|other| ![far, life.machine].contains(other));
+            self.cut_for(others.flat_map(both_ways).collect(), CUT_LONG_MS);
+            runtime::pause(CALM).await;
+        }
+        life.leave.cancel();
+        life.over.cancelled().await;
+        self.cut_for(both_ways(life.machine).into(), CUT_LONG_MS / 2);
+        runtime::pause(2 * CALM).await;
     }
 
     /// Cuts one link, or all of a machine, for longer than the leases of locks last.
@@ -401,9 +431,7 @@ impl Faults {
         if self.rng.random_range(0..2) == 0 {
             // Cut the node off, so that it does not learn of the offset for a while.
             let cut_ms = self.rng.random_range(500..CUT_SHORT_MS * 5);
-            let others = self.machines.iter().map(|m| m.number).filter(|m| *m != machine.number);
-            let links = others.flat_map(|m| [(machine.number, m), (m, machine.number)]).collect();
-            self.cut_for(links, cut_ms);
+            self.isolate(machine.number, cut_ms);
         }
         runtime::spawn(async move {
             runtime::pause(lasts).await;

@@ -27,6 +27,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::{Notify, oneshot};
 
 use super::disk::Life;
+use super::filter::Filter;
 use super::trace::{Fnv, Trace};
 use super::{connections, regions, runtime, system};
 
@@ -193,8 +194,9 @@ struct Inner {
     /// The time that a connection takes for each byte of a frame.
     time_per_byte: Duration,
     cut: BTreeSet<(usize, usize)>,
-    /// The range that no request for a floor reaches.
-    unfenced: Option<u64>,
+    filter: Option<Filter>,
+    /// The calls that the filter keeps, each with its sender and its receiver.
+    kept: Vec<(usize, usize, Parcel)>,
     /// The end of each machine's last pause.
     paused_until: BTreeMap<usize, Duration>,
     present: BTreeMap<usize, Present>,
@@ -265,7 +267,8 @@ impl Net {
             last_arrival: BTreeMap::new(),
             time_per_byte: Duration::ZERO,
             cut: BTreeSet::new(),
-            unfenced: None,
+            filter: None,
+            kept: Vec::new(),
             paused_until: BTreeMap::new(),
             present: BTreeMap::new(),
             machine_of: BTreeMap::new(),
@@ -341,9 +344,14 @@ impl Net {
         }
     }
 
-    /// Loses all calls that would raise the floor of this range.
-    pub fn lose_floors_of(&self, range: Option<u64>) {
-        self.inner.lock().unfenced = range;
+    /// Replaces the filter. The calls that the previous one has kept arrive now.
+    pub(super) fn set_filter(&self, filter: Option<Filter>) {
+        let mut inner = self.inner.lock();
+        inner.filter = filter;
+        for (from, to, parcel) in std::mem::take(&mut inner.kept) {
+            inner.push(system::now(), from, to, parcel);
+        }
+        self.news.notify_one();
     }
 
     /// Restores the link.
@@ -567,13 +575,16 @@ impl NodeService for NotYet {
 struct Frames(Endpoint);
 
 impl RaftTransport for Frames {
-    fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame) {
+    fn send(&self, node: NodeId, lane: Lane, mut frame: pb::RaftFrame) {
         if !self.0.leaves() {
             return;
         }
         let from = self.0.life.machine;
         let mut inner = self.0.net.inner.lock();
         let Some(to) = inner.machine_of.get(&node).copied() else { return };
+        if let Some(filter) = inner.filter {
+            frame.messages.retain(|message| !filter.loses_message(message, to));
+        }
         let lost = inner.loses() || inner.cut.contains(&(from, to));
         let delay = inner.draw_delay(from, to);
         let disorder = inner.weather.disorder_per_mille;
@@ -647,13 +658,6 @@ fn has_file(call: &pb::Call) -> bool {
     call.requests.iter().any(|next| matches!(next.body, Some(pb::range_request::Body::Ingest(_))))
 }
 
-fn raises_floor(call: &pb::Call, range: u64) -> bool {
-    call.requests.iter().any(|request| {
-        matches!(request.body, Some(pb::range_request::Body::RaiseSafePoint(_)))
-            && request.range.is_some_and(|asked| asked.range_id == range)
-    })
-}
-
 impl Caller {
     fn broken(&self) -> CallError {
         CallError::Broken { node: format!("m{}", self.to) }
@@ -667,7 +671,7 @@ impl Caller {
         let Weather { late_per_mille, late_files_per_mille, .. } = inner.weather;
         let is_late_file = has_file(&call) && inner.draws(late_files_per_mille);
         let late = inner.draws(late_per_mille) || is_late_file;
-        let lost = inner.loses() || inner.unfenced.is_some_and(|range| raises_floor(&call, range));
+        let lost = inner.loses() || inner.filter.is_some_and(|filter| filter.loses_call(&call));
         let silence = inner.draws(500);
         if inner.cut.contains(&(from, to)) {
             self.net.trace.event(format_args!("m{from}>m{to} cut: call {}", name_of(&call)));
@@ -679,6 +683,10 @@ impl Caller {
         if !inner.lives(to) {
             // Nobody listens there.
             return TxnStatusCall::Fails { after: delay, unsent: true };
+        }
+        if inner.filter.is_some_and(|filter| filter.keeps(&call, from)) {
+            inner.kept.push((from, to, Parcel::Call(Box::new(call), answer)));
+            return TxnStatusCall::Fails { after: delay, unsent: false };
         }
         let fate = match (late, lost, silence) {
             (true, ..) => {

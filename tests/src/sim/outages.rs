@@ -111,7 +111,7 @@ async fn command(machine: &Machine, sql: &str) -> Result<(), String> {
 }
 
 /// Moves all leaderships to the machine with this index.
-async fn gather_leaders(machines: &[Arc<Machine>], leader: usize) -> Result<(), String> {
+pub(super) async fn gather_leaders(machines: &[Arc<Machine>], leader: usize) -> Result<(), String> {
     let to = NodeId(machines[leader].number as u64);
     let is_gathered = || {
         for up in machines.iter().filter_map(|m| m.up()).filter(|up| up.node.id() != to) {

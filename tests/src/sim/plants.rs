@@ -17,7 +17,7 @@ use super::scenario::Workload::{
     IndexLoads, Lists, Managers, Migrations, Moves, PastReads, Readers, References, Reports,
     Tenants, Transfers,
 };
-use super::scenario::{Outage, Scenario, Storage};
+use super::scenario::{Exit, Lag, Outage, Scenario, Script, Storage};
 use super::watch::COPIES;
 
 /// A plant must be found within so many seeds. Its scenario finds it with most seeds, so this does
@@ -78,15 +78,9 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
         ),
         plant(
             "leases-unguarded",
-            "L1, L2",
+            "L1, L2, E4",
             &[Bug::LeaseTooLong, Bug::LeaderWithoutWait],
             Scenario::new(&[Transfers], &[CutOff]),
-        ),
-        plant(
-            "epoch-outlives-promise",
-            "E1",
-            &[Bug::EpochTooLong],
-            Scenario::of_outages(&[Outage::Pause]),
         ),
         plant(
             "locks-not-rebuilt",
@@ -412,6 +406,8 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
     .chain(of_readers())
     .chain(of_jobs())
     .chain(of_local_trouble())
+    .chain(of_promises())
+    .chain(of_fences())
     .collect()
 });
 
@@ -424,7 +420,7 @@ const TEMPLATES: Clients = &[&[(Kind::Rewrite, 1)], &[(Kind::Template, 1)], RECO
 const TICKET: &[(Kind, u32)] = &[(Kind::Ticket, 9), (Kind::Audit, 1)];
 const TICKETS: Clients = &[TICKET; 8];
 
-/// The plants that the workload of migrations finds.
+/// The plants that the workload of migrations finds, and the others of its locks.
 fn of_moves() -> [Plant; 8] {
     use Isolation::{ReadCommitted, RepeatableRead};
     let moves = |clients, level, faults: &[_]| Scenario {
@@ -436,13 +432,13 @@ fn of_moves() -> [Plant; 8] {
             "table-lease-unchecked",
             "W5",
             &[Bug::TableLeaseUnchecked],
-            moves(SWAPS, ReadCommitted, &[Pause, Calm]),
+            moves(SWAPS, ReadCommitted, &[Pause, Calm]).before_epochs(),
         ),
         plant(
             "silence-taken-for-consent",
             "W6",
             &[Bug::SilenceTakenForConsent],
-            moves(ARCHIVES, ReadCommitted, &[Pause, Calm]),
+            Scenario::of_script(Script::SilentWriter),
         ),
         plant(
             "owners-unasked",
@@ -454,7 +450,7 @@ fn of_moves() -> [Plant; 8] {
             "held-locks-unchecked",
             "W7",
             &[Bug::HeldLocksUnchecked],
-            moves(TICKETS, ReadCommitted, &[Pause, Calm]),
+            Scenario::of_script(Script::LostRow),
         ),
         plant(
             "unseen-destroyed",
@@ -572,24 +568,25 @@ fn of_jobs() -> [Plant; 5] {
 
 /// The plants that let local trouble spread.
 fn of_local_trouble() -> [Plant; 6] {
-    use super::scenario::Fault::{LargeRow, MissedFence};
-    // A safe point would refuse the late commit as well.
-    let keeping = Storage { gc_window_ms: Some(600_000), ..Storage::default() };
-    let once = |fault| Scenario::new(&[], &[fault]).lasting(2).stored(keeping);
     [
         plant("effects-unweighed", "S10", &[Bug::EffectsUnweighed], Scenario::of_hoards()),
         plant(
-            "missed-fences-forgotten",
-            "N9",
-            &[Bug::MissedFencesForgotten],
-            once(MissedFence).before_epochs(),
+            "heartbeats-queued",
+            "L9",
+            &[Bug::HeartbeatsQueued],
+            Scenario::of_script(Script::LargeRow).before_epochs(),
         ),
-        plant("heartbeats-queued", "L9", &[Bug::HeartbeatsQueued], once(LargeRow).before_epochs()),
         plant(
-            "dead-locks-kept",
-            "E10",
-            &[Bug::DeadLocksKept],
-            Scenario::of_outages(&[Outage::Kill]),
+            "lagging-unlisted",
+            "N10",
+            &[Bug::LaggingUnlisted],
+            Scenario::of_script(Script::LaggingVoter),
+        ),
+        plant(
+            "system-replicas-unraised",
+            "N11",
+            &[Bug::SystemReplicasUnraised],
+            Scenario::of_script(Script::TwoOfFiveLost),
         ),
         plant(
             "calls-unrelayed",
@@ -606,12 +603,94 @@ fn of_local_trouble() -> [Plant; 6] {
     ]
 }
 
+/// The plants that break the promises between nodes, and what rests on them.
+fn of_promises() -> [Plant; 10] {
+    use super::scenario::Fault::{BriefCutOff, RestartBehindACut, RestartBehindAllCuts};
+    let idle = |fault| Scenario::new(&[], &[fault]);
+    [
+        plant("epoch-outlives-promise", "E1", &[Bug::EpochTooLong], idle(CutOff)),
+        plant("grants-forgotten", "E2", &[Bug::GrantsForgotten], idle(CutOff)),
+        plant("granted-without-lease", "E2", &[Bug::GrantedWithoutLease], idle(CutOff)),
+        plant("promises-forgotten", "E5", &[Bug::PromisesForgotten], idle(RestartBehindAllCuts)),
+        plant("bound-replica-votes", "E5", &[Bug::BoundReplicaVotes], idle(RestartBehindACut)),
+        plant("support-unnumbered", "E5", &[Bug::SupportUnnumbered], idle(BriefCutOff)),
+        plant(
+            "offset-unawaited",
+            "E6",
+            &[Bug::OffsetUnawaited],
+            Scenario::of_script(Script::LaggingSuccessor).lasting(30),
+        ),
+        plant(
+            "copies-outlive-epoch",
+            "E7",
+            &[Bug::CopiesOutliveEpoch],
+            Scenario::of_script(Script::StaleCopy),
+        ),
+        plant(
+            "dead-locks-kept",
+            "E10",
+            &[Bug::DeadLocksKept],
+            Scenario::of_script(Script::HeldRow),
+        ),
+        plant(
+            "silence-frees-locks",
+            "E10",
+            &[Bug::SilenceFreesLocks],
+            Scenario::of_script(Script::HeldRow),
+        ),
+    ]
+}
+
+/// The plants that late commits find.
+fn of_fences() -> [Plant; 9] {
+    let late = |lag, exit| Scenario::of_script(Script::LateCommit(lag, exit));
+    let before_deadline = || late(Lag::Calls, Exit::Stop);
+    let admitted = || late(Lag::Entries, Exit::Pause);
+    [
+        plant("deadlines-forgotten", "E3", &[Bug::DeadlinesForgotten], before_deadline()),
+        plant(
+            "late-commit-admitted",
+            "E8",
+            &[Bug::LateCommitAdmitted],
+            late(Lag::Calls, Exit::Pause),
+        ),
+        plant(
+            "refusal-taken-for-abort",
+            "E8",
+            &[Bug::RefusalTakenForAbort],
+            Scenario::of_script(Script::LostAnswer),
+        ),
+        plant("fence-too-early", "E9", &[Bug::FenceTooEarly], before_deadline()),
+        plant("fence-before-apply", "E9", &[Bug::FenceBeforeApply], admitted()),
+        plant(
+            "ended-taken-for-fenced",
+            "E9",
+            &[Bug::EndedTakenForFenced, Bug::TablesUnlocked],
+            before_deadline(),
+        ),
+        plant("missed-fences-forgotten", "N9", &[Bug::MissedFencesForgotten], admitted()),
+        plant(
+            "missed-floors-forgotten",
+            "N9",
+            &[Bug::MissedFencesForgotten],
+            late(Lag::Floors, Exit::Pause).before_epochs(),
+        ),
+        plant("fenced-before-settled", "N12", &[Bug::FencedBeforeSettled], before_deadline()),
+    ]
+}
+
 /// No bug: it only names the scenario with all migrations.
 static MOVES: LazyLock<Plant> = LazyLock::new(|| plant("moves", "none", &[], Scenario::of_moves()));
 
 /// No bug: it only names the scenario of transaction managers.
 static MANAGERS: LazyLock<Plant> = LazyLock::new(|| {
     plant("managers", "none", &[], Scenario { storage: collecting(), ..Scenario::of_managers() })
+});
+
+/// No bugs: they only name the faults that end epochs, in the newest format and during its rise.
+static EPOCHS: LazyLock<[Plant; 2]> = LazyLock::new(|| {
+    [("epochs", Scenario::of_epochs()), ("upgrade", Scenario::of_epochs().while_upgrading())]
+        .map(|(name, scenario)| plant(name, "none", &[], scenario))
 });
 
 /// No bugs: they only name the scenarios of outages.
@@ -634,7 +713,7 @@ pub static HARMLESS: Plant = Plant {
 impl Plant {
     /// The plants that must be found, and those that must not.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        PLANTS.iter().chain([&HARMLESS, &*MOVES, &*MANAGERS]).chain(OUTAGES.iter())
+        PLANTS.iter().chain([&HARMLESS, &*MOVES, &*MANAGERS]).chain(&*EPOCHS).chain(&*OUTAGES)
     }
 
     /// The one of this name.
@@ -673,7 +752,8 @@ mod tests {
         ];
         let here = |rule: &str| PLANTS.iter().any(|p| p.rules.split(", ").any(|of| of == rule));
         let there = |rule: &str| others.iter().any(|text| text.contains(&format!("\"{rule}\"")));
-        let rules = [("T", 4), ("L", 7), ("P", 14), ("R", 7), ("Q", 1), ("S", 4), ("N", 1)];
+        let rules =
+            [("T", 4), ("L", 7), ("E", 10), ("P", 14), ("R", 7), ("Q", 1), ("S", 4), ("N", 1)];
         let all = rules.iter().flat_map(|(of, last)| (1..=*last).map(move |n| format!("{of}{n}")));
         let missing: Vec<String> = all.filter(|rule| !here(rule) && !there(rule)).collect();
         assert_eq!(missing, ["T2"], "a pure function has nothing that can be taken away");

@@ -73,6 +73,12 @@ pub enum Fault {
     CutLinks,
     /// A machine is cut off from all others for longer than an election takes.
     CutOff,
+    /// A machine is cut off until just after the others have elected leaders.
+    BriefCutOff,
+    /// A node restarts, and loses one link meanwhile.
+    RestartBehindACut,
+    /// The same, and that link is the last one of the machine at its other end.
+    RestartBehindAllCuts,
     /// A link, or all links of a machine, are cut for 2 to 10 seconds.
     LongCut,
     /// A machine pauses for 2 to 10 seconds.
@@ -115,12 +121,55 @@ pub enum Fault {
     OlderCopy,
     /// An index of the ledger is created or dropped.
     SchemaChange,
-    /// A gateway pauses with a commit on its way, and its fence misses that range. Only by itself.
-    MissedFence,
-    /// A large row is written over slow connections. Only by itself.
-    LargeRow,
+    /// Only by itself.
+    Play(Script),
     /// Nothing happens for a while.
     Calm,
+}
+
+/// A fault in a fixed order of events, with its own clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Script {
+    /// A gateway fails while its commit is late, and a constraint is added.
+    LateCommit(Lag, Exit),
+    /// A large row is written over slow connections.
+    LargeRow,
+    /// A leader is cut off, and its successor's clock is behind.
+    LaggingSuccessor,
+    /// A reference table is written while a gateway is cut off.
+    StaleCopy,
+    /// A gateway is cut off before it hears that its commit has succeeded.
+    LostAnswer,
+    /// A gateway is cut off while it holds a row lock.
+    HeldRow,
+    /// A leader crashes with a row lock.
+    LostRow,
+    /// A table is locked while a writer's gateway is cut off.
+    SilentWriter,
+    /// A voter gets no entries, although its node answers.
+    LaggingVoter,
+    /// Two of five machines fail under a table with five replicas.
+    TwoOfFiveLost,
+}
+
+/// What is late around a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lag {
+    /// The gateway's calls to the range.
+    Calls,
+    /// The entries of the range, whose leader has admitted the commit.
+    Entries,
+    /// The calls that fence the range before epochs. The commit waits in the gateway's pause.
+    Floors,
+}
+
+/// How a gateway fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exit {
+    /// Its epoch expires, after the deadlines of its commits.
+    Pause,
+    /// It stops cleanly, and ends its epoch before those deadlines.
+    Stop,
 }
 
 /// A fault that lasts throughout a run.
@@ -293,6 +342,27 @@ impl Scenario {
         Self { is_healthy: true, ..Self::new(workloads, &[Fault::MoveLead]) }
     }
 
+    /// This script, once.
+    pub fn of_script(script: Script) -> Self {
+        // A safe point would refuse a late commit as well.
+        let keeping = Storage { gc_window_ms: Some(600_000), ..Storage::default() };
+        let machines = if script == Script::TwoOfFiveLost { 5 } else { COPIES };
+        Self { machines, ..Self::new(&[], &[Fault::Play(script)]).lasting(2).stored(keeping) }
+    }
+
+    /// The faults that end promises and epochs, beside the work that depends on them.
+    pub fn of_epochs() -> Self {
+        use Fault::{
+            BriefCutOff, JumpClock, LongCut, Pause, RestartBehindACut, RestartBehindAllCuts,
+        };
+        use Workload::{Audits, Migrations, Owners, PastReads, References, Transfers};
+        let workloads = [Transfers, Audits, PastReads, Migrations, References, Owners];
+        let faults = [RestartBehindACut, BriefCutOff, RestartBehindAllCuts, LongCut, Pause];
+        let mut faults = Vec::from(faults.map(|fault| (fault, 6)));
+        faults.extend([(JumpClock, 13)].into_iter().chain(MIXED_FAULTS));
+        Self { faults, ..Self::new(&workloads, &[]).lasting(45) }
+    }
+
     /// A cluster of so many machines loses two for good.
     pub fn disaster(founders: usize) -> Self {
         Self { machines: founders + disaster::LOST, loses_majority: true, ..Self::new(&[], &[]) }
@@ -451,6 +521,9 @@ impl Scenario {
         }
         if seed > 120 && seed % 40 == 15 {
             return Self::of_hoards();
+        }
+        if seed > 120 && seed % 20 == 16 {
+            return Self::of_epochs().in_any_format(seed);
         }
         if seed % 20 == 8 {
             let moves = Self::of_moves().lasting(30).in_any_format(seed);

@@ -9,6 +9,7 @@ use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until};
 use quorate_tests::sim::options::USAGE;
 use quorate_tests::sim::plants::{HARMLESS, PLANTS, Plant, SEEDS_MAX};
+use quorate_tests::sim::scenario::Fault;
 
 /// Seconds of fault injection in the runs that check a trace.
 const SECONDS: &str = "15";
@@ -141,6 +142,27 @@ async fn planted_mistakes_are_found() {
     let unseen: Vec<&str> =
         join_all(PLANTS.iter().map(search)).await.into_iter().flatten().collect();
     assert!(unseen.is_empty(), "their scenarios do not find these plants: {unseen:?}");
+}
+
+/// The scripts show no harm without their bugs. No seed plays one by itself.
+#[tokio::test]
+async fn the_scripts_pass_without_their_plants() {
+    let is_script = |(fault, _): &(Fault, u32)| matches!(fault, Fault::Play(_));
+    let mut scripted = Vec::<&Plant>::new();
+    for plant in PLANTS.iter() {
+        if plant.scenario.iter().flat_map(|scenario| &scenario.faults).any(is_script)
+            && scripted.iter().all(|known| known.scenario != plant.scenario)
+        {
+            scripted.push(plant);
+        }
+    }
+    let run = async |plant: &Plant| {
+        let _permit = permit::busy().await;
+        let output = simulate(&["--seed", "1", "--scenario", plant.name, "--seconds", "2"]).await;
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{}: {error}", plant.name);
+    };
+    join_all(scripted.into_iter().map(run)).await;
 }
 
 /// Row locks only reduce conflicts: without them transactions abort more often, and stay correct.

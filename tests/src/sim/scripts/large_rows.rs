@@ -7,9 +7,10 @@ use std::time::Duration;
 use quorate_proto::RangeId;
 use rand::Rng as _;
 
-use super::client::{Client, Failed};
-use super::faults::Faults;
-use super::{runtime, watch};
+use super::Stuck;
+use crate::sim::client::{Client, Failed};
+use crate::sim::faults::Faults;
+use crate::sim::{runtime, watch};
 
 const BYTES_PER_SECOND: u32 = 4 << 20;
 const ROW_BYTES: usize = 10 << 20;
@@ -17,11 +18,12 @@ const ROW_BYTES: usize = 10 << 20;
 const AFTERMATH: Duration = Duration::from_secs(6);
 
 impl Faults {
-    pub(super) async fn write_large_row(&mut self) {
+    pub(super) async fn write_large_row(&mut self) -> Result<(), Stuck> {
         let machine = self.rng.random();
         if let Err(why) = self.write_and_compare_terms(machine).await {
             self.trace.violation(format_args!("a large row fails on a healthy cluster: {why}"));
         }
+        Ok(())
     }
 
     /// The highest term of each range that is led.

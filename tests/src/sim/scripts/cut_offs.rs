@@ -1,0 +1,97 @@
+//! A machine is cut off, and serves its clients for as long as it may (rules E6 to E8).
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_planner::error::SqlState;
+
+use super::{AFTERMATH, BRIEF_CUT_MS, LONG_CUT_MS, Stuck, new_name};
+use crate::sim::client::Failed;
+use crate::sim::faults::Faults;
+use crate::sim::filter::Filter;
+use crate::sim::runtime;
+
+/// A node that serves by itself answers within this time.
+const MOMENT: Duration = Duration::from_millis(10);
+
+impl Faults {
+    /// The leader's clock is ahead, and that of its successor behind. The successor's first write
+    /// must not appear in the last snapshot that the leader has served.
+    pub(super) async fn write_below_last_read(&self) -> Result<(), Stuck> {
+        let (table, _) = self.table_at_second().await?;
+        let mut writer = self.connect(1)?;
+        let update = format!("UPDATE {table} SET n = n + 1 WHERE id IN (1, 2)");
+        let read = |id| format!("SELECT n FROM {table} WHERE id = {id}");
+        writer.query(&format!("INSERT INTO {table} VALUES (1, 0), (2, 0)")).await?;
+        runtime::pause(AFTERMATH).await;
+        // The gateway needs the route before the cut.
+        self.connect(2)?.query(&read(1)).await?;
+        for machine in &self.machines {
+            machine.clock.jump(if machine.number == 2 { i64::MAX } else { i64::MIN });
+        }
+        self.isolate(2, BRIEF_CUT_MS);
+        let write = runtime::spawn(async move { writer.query(&update).await.is_ok() });
+        let mut last = None;
+        loop {
+            let mut reader = self.connect(2)?;
+            reader.query("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+            let Some(Ok(rows)) = runtime::within(MOMENT, reader.query(&read(1))).await else {
+                break;
+            };
+            last = Some((reader, rows));
+            runtime::pause(MOMENT).await;
+        }
+        let (mut reader, first) = last.ok_or(String::from("the leader serves no read"))?;
+        runtime::within(Duration::from_millis(LONG_CUT_MS), write).await;
+        runtime::pause(AFTERMATH).await;
+        if reader.query(&read(2)).await.is_ok_and(|second| second != first) {
+            self.trace.violation(format_args!("a snapshot of {table} has half of a write"));
+        }
+        Ok(())
+    }
+
+    /// The copy of a reference table needs no range, so only the gateway's epoch ends its use.
+    pub(super) async fn write_copied_row_behind_cut(&self) -> Result<(), Stuck> {
+        let table = new_name();
+        let create = format!("CREATE TABLE {table} (n int PRIMARY KEY) WITH (reference = true)");
+        let read = format!("SELECT n FROM {table} WHERE n = 1");
+        let mut owner = self.connect(1)?;
+        let mut reader = self.connect(3)?;
+        owner.query(&create).await?;
+        owner.query(&format!("INSERT INTO {table} VALUES (1)")).await?;
+        let gateway = self.machines[2].up().ok_or(Failed::Broken)?.gateway;
+        while gateway.kv().copies.reads.load(Ordering::Relaxed) == 0 {
+            runtime::pause(AFTERMATH).await;
+            reader.query(&read).await?;
+        }
+        self.isolate(3, LONG_CUT_MS);
+        owner.query(&format!("DELETE FROM {table}")).await?;
+        if reader.query(&read).await.is_ok_and(|rows| !rows.is_empty()) {
+            self.trace.violation(format_args!("m3 serves a row of {table} after its deletion"));
+        }
+        Ok(())
+    }
+
+    /// A commit is admitted, and its gateway hears nothing until its epoch has ended.
+    pub(super) async fn lose_answer_to_commit(&self) -> Result<(), Stuck> {
+        let (table, range) = self.table_at_second().await?;
+        let mut writer = self.connect(3)?;
+        writer.query("BEGIN").await?;
+        writer.query(&format!("INSERT INTO {table} VALUES (1, 1)")).await?;
+        self.net.set_filter(Some(Filter::Entries { range, spared: None }));
+        let cut = async {
+            runtime::pause(AFTERMATH / 2).await;
+            self.isolate(3, LONG_CUT_MS);
+            self.net.set_filter(None);
+        };
+        let (outcome, ()) = futures::join!(writer.query("COMMIT"), cut);
+        let rows = self.connect(1)?.query(&format!("TABLE {table}")).await?;
+        if let Err(Failed::Sql(error)) = outcome
+            && error.sqlstate != SqlState::STATEMENT_COMPLETION_UNKNOWN
+            && !rows.is_empty()
+        {
+            self.trace.violation(format_args!("{table} has a row although its commit got {error}"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! A gateway fails while its commit is late, and another adds a constraint. That commit must not be
+//! applied after the change (rules E3, E8, E9, N9 and N12).
+
+use std::time::Duration;
+
+use super::Stuck;
+use crate::sim::faults::Faults;
+use crate::sim::filter::Filter;
+use crate::sim::scenario::{Exit, Lag};
+use crate::sim::{runtime, system};
+
+/// The number of the machine whose commit is late.
+const WRITER: usize = 3;
+/// A pause is extended in such steps, so that it can end when the constraint is added.
+const STEP: Duration = Duration::from_millis(100);
+/// Long enough for a range to see its last write, after which it leaves its floor alone.
+const IDLE_TIME: Duration = Duration::from_secs(25);
+/// The time for the late commit to be applied and for its gateway to return.
+const RETURN_TIME: Duration = Duration::from_secs(5);
+
+impl Faults {
+    pub(super) async fn add_check_beside_commit(&self, lag: Lag, exit: Exit) -> Result<(), Stuck> {
+        let (table, range) = self.table_at_second().await?;
+        if lag == Lag::Floors {
+            runtime::pause(IDLE_TIME).await;
+        }
+        let mut owner = self.connect(1)?;
+        let mut writer = self.connect(WRITER)?;
+        writer.query("BEGIN").await?;
+        writer.query(&format!("INSERT INTO {table} VALUES (1, -1)")).await?;
+        self.net.set_filter(Some(match lag {
+            Lag::Calls => Filter::Calls { from: WRITER, range },
+            Lag::Entries => Filter::Entries { range, spared: None },
+            Lag::Floors => Filter::Floors { range },
+        }));
+        let commit = runtime::spawn(async move { writer.query("COMMIT").await.is_ok() });
+        if lag != Lag::Floors {
+            runtime::pause(STEP).await;
+        }
+
+        // A scan of the rows would wait for the commit, whatever the fence does (rule P1).
+        let add = format!("ALTER TABLE {table} ADD CHECK (n > 0) NOT VALID");
+        let mut may_be_applied = false;
+        let change = async {
+            runtime::pause(STEP).await;
+            while let Err(why) = owner.query(&add).await {
+                self.trace.event(format_args!("{add}: {why}"));
+                if lag != Lag::Calls {
+                    self.net.set_filter(None);
+                }
+                may_be_applied = lag == Lag::Entries;
+                runtime::pause(STEP).await;
+            }
+        };
+        runtime::unless(change, self.fail_writer(exit)).await;
+        self.trace.event(format_args!("{table} has its check"));
+        self.net.set_filter(None);
+        self.net.unstamp_calls_of(WRITER);
+        runtime::within(RETURN_TIME, commit).await;
+        runtime::pause(RETURN_TIME).await;
+        let rows = owner.query(&format!("SELECT n FROM {table}")).await?;
+        if !rows.is_empty() && !may_be_applied {
+            self.trace.violation(format_args!("a row of {table} was written after its check"));
+        }
+        Ok(())
+    }
+
+    /// Never returns. A pause ends when this is dropped.
+    async fn fail_writer(&self, exit: Exit) {
+        match exit {
+            Exit::Stop => {
+                drop(self.machines[WRITER - 1].life().inspect(|life| life.leave.cancel()))
+            }
+            Exit::Pause => loop {
+                self.net.pause(WRITER, system::now() + 2 * STEP);
+                runtime::pause(STEP).await;
+            },
+        }
+        std::future::pending().await
+    }
+}
