@@ -14,18 +14,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_proto::epochs::Registered;
-use quorate_proto::pb::{self, node_request};
-use quorate_proto::{Timestamp, TxnId};
+use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_syntax::table_modes::{TableMode, TableModes};
-use quorate_txn::before_epochs::LOCK_KEEP_INTERVAL;
 
 use super::KvClient;
 use super::listing::Silent;
 use super::locks::Owner;
 use super::statement_info::GIVES_WAY;
-use crate::config::{
-    DEADLOCK_CHECK_AFTER, DEADLOCK_CHECK_INTERVAL_MAX, LOCK_LIST_TIMEOUT, LOCK_OWNER_TICK,
-};
+use crate::config::{DEADLOCK_CHECK_AFTER, DEADLOCK_CHECK_INTERVAL_MAX, LOCK_OWNER_TICK};
 use crate::runtime;
 
 /// The pause after a deadlock check, as a multiple of its duration, so that a large number of
@@ -109,10 +105,7 @@ impl KvClient {
                 }
             }
             let now = self.clock().monotonic();
-            if now.saturating_sub(kept_at) >= LOCK_KEEP_INTERVAL {
-                kept_at = now;
-                self.keep_owners();
-            }
+            self.send_keepalives(&mut kept_at, now);
             // Check in a separate task, so that an unresponsive node does not delay the keep-alives
             // to the others.
             if let Some(checking) = CheckPermit::begin(&self) {
@@ -125,25 +118,6 @@ impl KvClient {
                     }
                 });
             }
-        }
-    }
-
-    /// Sends the live owners that name no epoch to every node without waiting, so that an
-    /// unresponsive node does not delay the others.
-    fn keep_owners(self: &Arc<Self>) {
-        let timed = self.lock_owners.all().into_iter().filter(|owner| owner.needs_keepalives());
-        let owner_ids = Vec::from_iter(timed.map(|owner| owner.id.to_bytes()));
-        if owner_ids.is_empty() {
-            return;
-        }
-        for node in self.sender().connector().nodes() {
-            let (kv, owner_ids) = (self.clone(), owner_ids.clone());
-            let request = node_request::Body::KeepLocks(pb::KeepLocksRequest { owner_ids });
-            runtime::spawn_if_running(async move {
-                let call = kv.sender().call(node, Vec::new(), Some(request), LOCK_LIST_TIMEOUT);
-                // The next keep-alive follows soon.
-                let _ = runtime::within(LOCK_LIST_TIMEOUT, call).await;
-            });
         }
     }
 

@@ -101,7 +101,6 @@ impl KvClient {
             statement: self.redacted_texts.of(&info.statement),
             role: info.role.0,
             session: info.session,
-            epoch: if info.origin.is_some() { 0 } else { self.epochs().newest().number },
             ..pb::LockOwner::default()
         }
     }

@@ -45,7 +45,10 @@ impl Node {
     async fn free_locks(&self) {
         let epochs = self.epochs();
         let asked_at = self.ranges.clock.monotonic();
-        let has_ended = |_, epoch, _| epochs.has_ended(epoch) && !Bug::DeadLocksKept.is_injected();
+        let has_ended = |_, epoch: NodeEpoch, _| {
+            epochs.has_ended(epoch) && !Bug::DeadLocksKept.is_injected()
+                || Bug::SilenceFreesLocks.is_injected() && epochs.is_silent(epoch.node)
+        };
         let mut idle = BTreeMap::<NodeEpoch, BTreeSet<TxnId>>::new();
         for (id, epoch, last_seen) in self.drop_gone_owners(&has_ended) {
             self.ranges.may_have_row_locks.store(true, Ordering::Relaxed);

@@ -5,10 +5,10 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::{Timestamp, pb};
 
 use super::{AbortReason, Coordinator, Outcome, Phase, Work};
-use crate::before_epochs::HEARTBEAT_INTERVAL;
+use crate::before_epochs::heartbeats;
 use crate::config::{FINISH_DEADLINE, RETRY_PAUSE_MIN, SETTLE_PAUSE_MAX};
 use crate::leader::commit_hints::SEEN_THROUGH_MAX;
 use crate::state::Verdict;
@@ -151,20 +151,9 @@ impl Coordinator {
     /// P11: until the verdict is replicated, a coordinator without an epoch must not look dead.
     pub(super) fn heartbeat(&mut self, now: Duration, out: &mut Vec<Action>) {
         let gave_up = self.answered && !self.acknowledged;
-        if gave_up || matches!(self.phase, Phase::Finishing(_) | Phase::Done) {
-            return;
+        if !gave_up && !matches!(self.phase, Phase::Finishing(_) | Phase::Done) {
+            heartbeats::send(&self.plan.txn, self.calls.id(), now, out);
         }
-        let anchor = self.plan.txn.anchor.clone();
-        out.push(Action::Send {
-            call: self.calls.id(),
-            key: anchor.clone(),
-            body: pb::range_request::Body::Heartbeat(pb::HeartbeatRequest {
-                is_ingesting: false,
-                txn_id: TxnId::to_bytes(self.plan.txn.id),
-                anchor,
-            }),
-        });
-        out.push(Action::SetTimer { timer: TimerId::Heartbeat, at: now + HEARTBEAT_INTERVAL });
     }
 }
 
@@ -192,6 +181,8 @@ impl fmt::Display for Coordinator {
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::TxnId;
+
     use super::*;
     use crate::coordinator::Plan;
     use crate::state::TxnMeta;

@@ -37,7 +37,7 @@ use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, TxnId, pb};
 
-use crate::before_epochs::{HEARTBEAT_INTERVAL, HINT_TIME};
+use crate::before_epochs::heartbeats;
 use crate::config::{ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, FINISH_DEADLINE};
 use crate::injected_bugs::Bug;
 use crate::state::{TxnMeta, Verdict};
@@ -255,10 +255,7 @@ impl Coordinator {
                 if Bug::AnchorMoved.is_injected() {
                     self.move_anchor(&groups);
                 }
-                if self.plan.txn.epoch.is_none() {
-                    let at = now + HEARTBEAT_INTERVAL;
-                    out.push(Action::SetTimer { timer: TimerId::Heartbeat, at });
-                }
+                out.extend(heartbeats::timer(&self.plan.txn, now));
                 self.prepare_all(groups, out);
             }
             Work::Prepare(_) => {
@@ -371,7 +368,7 @@ impl Coordinator {
             out.push(Action::SetTimer { timer: TimerId::GiveUp, at: now + FINISH_DEADLINE });
             self.add_and_send(Work::Verdict(Verdict::Committed(ts)), out);
             // With an epoch, the driver drops the hints unless that is still valid.
-            if !self.plan.txn.epoch.is_none() || now < self.prepared_since + HINT_TIME {
+            if !heartbeats::may_look_dead(&self.plan.txn, now.saturating_sub(self.prepared_since)) {
                 self.hint(ts, out);
             }
         } else {

@@ -22,7 +22,7 @@ use quorate_proto::pb::range_response::Body as Reply;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::{AbortReason, Outcome, may_wait};
-use crate::before_epochs::HEARTBEAT_INTERVAL;
+use crate::before_epochs::heartbeats;
 use crate::config::{
     ABORT_RETRY_GRACE, FINISH_DEADLINE, LARGE_COMMIT_DEADLINE, PART_BYTES_MAX, PART_KEYS_MAX,
     SETTLE_PAUSE_MAX,
@@ -169,9 +169,7 @@ impl PromiseCoordinator {
         match input {
             _ if self.phase == Phase::Done => return Vec::new(),
             Input::Start => {
-                if self.plan.txn.epoch.is_none() {
-                    self.set_timer(TimerId::Heartbeat, HEARTBEAT_INTERVAL);
-                }
+                self.actions.extend(heartbeats::timer(&self.plan.txn, now));
                 self.set_timer(TimerId::Deadline, LARGE_COMMIT_DEADLINE);
                 self.queue(Work::Open);
             }
@@ -181,12 +179,14 @@ impl PromiseCoordinator {
             Input::Failed { call } => self.actions.extend(self.calls.pause(call, now)),
             Input::Cleared(call, verdict) => self.cleared(call, verdict),
             Input::Timer(TimerId::Retry(call)) => self.attempt(call),
-            Input::Timer(TimerId::Heartbeat) => self.heartbeat(),
+            Input::Timer(TimerId::Heartbeat) if self.failure.is_none() => {
+                heartbeats::send(&self.plan.txn, self.calls.id(), now, &mut self.actions);
+            }
             Input::Timer(TimerId::Deadline) if self.failure.is_none() => {
                 self.fail(AbortReason::Deadline);
             }
             Input::Timer(TimerId::GiveUp) => self.give_up(),
-            Input::Timer(TimerId::Deadline) | Input::Gateway(_) => {}
+            Input::Timer(TimerId::Deadline | TimerId::Heartbeat) | Input::Gateway(_) => {}
         }
         while self.calls.is_empty() && self.phase != Phase::Done {
             self.begin_next_phase();
@@ -391,21 +391,6 @@ impl PromiseCoordinator {
         match verdict {
             Some(_) => self.attempt(call),
             None => self.fail(AbortReason::Error(Box::new(error))),
-        }
-    }
-
-    /// Keeps the open record alive without an epoch (P11).
-    fn heartbeat(&mut self) {
-        if self.failure.is_none() {
-            let TxnMeta { id, anchor, .. } = &self.plan.txn;
-            let beat = pb::HeartbeatRequest {
-                txn_id: id.to_bytes(),
-                anchor: anchor.clone(),
-                is_ingesting: false,
-            };
-            let body = Request::Heartbeat(beat);
-            self.actions.push(Action::Send { call: self.calls.id(), key: anchor.clone(), body });
-            self.set_timer(TimerId::Heartbeat, HEARTBEAT_INTERVAL);
         }
     }
 

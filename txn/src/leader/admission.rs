@@ -112,7 +112,8 @@ impl LeaderState {
             Ok(candidate) => Candidate { may_be_trusted: !request.is_pushable, ..candidate },
             Err(why) => return Ok(error(why)),
         };
-        if request.record != i32::from(pb::RecordKind::NoRecord) && self.serves() {
+        let has_record = request.record != i32::from(pb::RecordKind::NoRecord);
+        if has_record && candidate.txn.epoch.is_none() && self.serves() {
             self.liveness.touch(candidate.txn.id, now);
         }
         if request.is_part {

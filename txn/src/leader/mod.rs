@@ -1,5 +1,5 @@
 //! What the leader of a range keeps in memory to order reads and writes, as pure state: the lock
-//! table, the greatest read timestamp, and when each coordinator last sent a message.
+//! table and the greatest read timestamp.
 //!
 //! * [`intent_table`]: writes in flight and replicated locks, by key (P1).
 //! * [`admission`]: prepare and one-range commit, from request to command (P1, P9, P13).
@@ -7,10 +7,8 @@
 //! * `prepared`: the transactions that clients prepare (P17 to P19).
 //! * [`reading`]: reads and checks against the table (P1, P9, R2).
 //! * [`commit_hints`]: locks known to be committed before their verdict is replicated (P10).
-//! * [`liveness`]: which coordinators are considered dead (P11).
 //! * [`row_locks`]: row locks and their queues; [`row_lock_requests`]: requests for them;
-//!   `lock_modes`: their modes; `span_locks`: those that are escalated; `grace`: the wait for
-//!   the holders of advisory locks.
+//!   `lock_modes`: their modes; `span_locks`: those that are escalated.
 //! * [`recent`]: the recent writers of keys, to name them in conflict errors.
 //! * `past_holders`: the rows whose lock holders have committed recently (R7).
 //! * [`catalog_events`]: the recent changes of the catalog (D6).
@@ -33,10 +31,8 @@ pub mod admission;
 pub mod catalog_events;
 pub mod commit_hints;
 pub mod counters;
-mod grace;
 pub mod ingestion;
 pub mod intent_table;
-pub mod liveness;
 mod lock_modes;
 mod part_admission;
 mod part_locks;
@@ -50,6 +46,7 @@ mod span_locks;
 mod waiting;
 mod window;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -58,7 +55,6 @@ use bytes::Bytes;
 use catalog_events::CatalogEvents;
 pub use commit_hints::DecidedLock;
 use intent_table::LockTable;
-use liveness::CoordinatorLiveness;
 use part_locks::PartLocks;
 use past_holders::PastHolders;
 pub use prepared::prepared_lock_bytes;
@@ -72,9 +68,13 @@ pub use waiting::{Ticket, WaitOn, Waiting};
 pub use window::Window;
 
 use crate::apply::{Mutation, StateView, ViewError};
+use crate::before_epochs::heartbeats::CoordinatorLiveness;
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
 use crate::state::{Lock, Record, TxnMeta};
+
+/// The most transactions that are known to ingest. Those that still do say so again.
+const INGESTING_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -106,12 +106,14 @@ pub struct LeaderState {
     /// The counters of sequences.
     pub counters: counters::Counters,
     /// Until this time, advisory locks go only to owners that held them under the previous leader.
-    grace_end: Duration,
+    pub(crate) grace_end: Duration,
     recent: RecentWriters,
     past_holders: PastHolders,
     /// The recent changes of the catalog, if this range has it.
     pub catalog: CatalogEvents,
     liveness: CoordinatorLiveness,
+    /// The transactions that send the files of their reservations (I6).
+    ingesting: BTreeSet<TxnId>,
     next_ticket: u64,
 }
 
@@ -157,6 +159,7 @@ impl LeaderState {
             past_holders: PastHolders::default(),
             catalog: CatalogEvents::default(),
             liveness: CoordinatorLiveness::new(began),
+            ingesting: BTreeSet::new(),
             next_ticket: 1,
         }
     }
@@ -371,6 +374,7 @@ impl LeaderState {
                 Mutation::PutRecord { id, record, .. } => {
                     if record.verdict().is_some() {
                         self.liveness.forget(*id);
+                        self.ingesting.remove(id);
                     }
                 }
                 Mutation::PutLatest { .. }
@@ -449,7 +453,10 @@ impl LeaderState {
         let id = crate::apply::id_of(&beat.txn_id)?;
         self.heartbeat(id, now)?;
         if beat.is_ingesting {
-            self.liveness.note_ingesting(id);
+            if self.ingesting.len() >= INGESTING_MAX {
+                self.ingesting.clear();
+            }
+            self.ingesting.insert(id);
         }
         Ok(())
     }
@@ -477,7 +484,7 @@ impl LeaderState {
             };
         let status = if expired { Record::status } else { Record::status_alone };
         let status = Some(record.map_or_else(missing, status));
-        let is_ingesting = self.liveness.is_ingesting(txn.id);
+        let is_ingesting = self.ingesting.contains(&txn.id);
         Ok(pb::LookupResponse { status, expired, is_pushed: false, is_ingesting })
     }
 

@@ -14,9 +14,7 @@
 //!   what was asked for later: it may have been on its way for long.
 //! * An owner is known exactly while it holds a row or a span, or queues for a row.
 //! * An owner that names an epoch loses its locks only with that epoch, or if its gateway denies
-//!   that it runs (E10).
-//! * Any other owner is considered dead when it blocks a request after [`LOCK_TTL`] without a
-//!   keepalive. An owner of advisory locks has [`ADVISORY_LOCK_LIFETIME`] (W9).
+//!   that it runs (E10). Any other needs keepalives ([`crate::before_epochs`]).
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -26,14 +24,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use prost::Message as _;
-use quorate_proto::{NodeEpoch, NodeId, TxnId, pb};
+use quorate_proto::{NodeEpoch, TxnId, pb};
 
 pub use super::lock_modes::Mode;
 use super::span_locks::{SpanLock, SpanLocks};
-use crate::before_epochs::{ADVISORY_LOCK_LIFETIME, ADVISORY_LOCK_TTL, LOCK_TTL};
 use crate::injected_bugs::Bug;
-use crate::keys::{KeySpan, Pretty, advisory_lock, table_and_index};
-use crate::long_leases::lease;
+use crate::keys::{KeySpan, Pretty, table_and_index};
 
 #[derive(Debug, Clone, Copy)]
 struct Claim {
@@ -92,25 +88,17 @@ impl Row {
     }
 }
 
+/// An owner, with the time of its last request and the rows that it holds or queues for.
 #[derive(Debug)]
-struct Known {
+pub(crate) struct Known {
     who: pb::LockOwner,
-    last_seen: Duration,
-    keys: BTreeSet<Bytes>,
+    pub last_seen: Duration,
+    pub keys: BTreeSet<Bytes>,
 }
 
 impl Known {
-    fn epoch(&self) -> NodeEpoch {
-        NodeEpoch::new(NodeId(self.who.node_id), self.who.epoch)
-    }
-
-    /// A session's advisory locks have an owner of their own.
-    fn lifetime(&self) -> Duration {
-        let is_advisory = self.keys.first().is_some_and(|key| advisory_lock(key).is_some());
-        match is_advisory && !Bug::AdvisoryLocksShort.is_injected() {
-            true => ADVISORY_LOCK_LIFETIME,
-            false => LOCK_TTL,
-        }
+    pub fn epoch(&self) -> NodeEpoch {
+        NodeEpoch::from_pb(self.who.epoch)
     }
 }
 
@@ -133,8 +121,8 @@ pub enum Asked {
 pub struct RowLocks {
     rows: HashMap<Bytes, Row, RandomState>,
     /// The rows that have a queue.
-    contended: BTreeSet<Bytes>,
-    owners: BTreeMap<TxnId, Known>,
+    pub(crate) contended: BTreeSet<Bytes>,
+    pub(crate) owners: BTreeMap<TxnId, Known>,
     spans: SpanLocks,
 }
 
@@ -200,7 +188,7 @@ impl RowLocks {
         known.last_seen = known.last_seen.max(now);
         if known.who != *who {
             // Requests may overtake each other.
-            let epoch = known.who.epoch.max(who.epoch);
+            let epoch = known.epoch().max(NodeEpoch::from_pb(who.epoch)).to_pb();
             known.who = pb::LockOwner { epoch, ..who.clone() };
         }
         known.keys.insert(key.clone());
@@ -364,11 +352,15 @@ impl RowLocks {
             }
         }
         let has_rows = self.owners.get(&owner).is_some_and(|known| !known.keys.is_empty());
-        if !has_rows && self.spans.of(owner).next().is_none() {
+        if !has_rows && !self.has_spans(owner) {
             self.owners.remove(&owner);
         }
         self.shrink();
         woken
+    }
+
+    pub(crate) fn has_spans(&self, owner: TxnId) -> bool {
+        self.spans.of(owner).next().is_some()
     }
 
     /// Drops some claims of an owner on a row. Returns whether the owner has one left there.
@@ -418,11 +410,6 @@ impl RowLocks {
         }
     }
 
-    fn is_dead(&self, owner: TxnId, now: Duration) -> bool {
-        let timed = self.owners.get(&owner).filter(|known| known.epoch().is_none());
-        timed.is_some_and(|known| now > known.last_seen + lease(known.lifetime()))
-    }
-
     /// The owners that name an epoch, each with it and the time of its last request.
     pub fn owners_with_epochs(&self) -> impl Iterator<Item = (TxnId, NodeEpoch, Duration)> {
         let all = self.owners.iter().map(|(id, known)| (*id, known.epoch(), known.last_seen));
@@ -439,37 +426,6 @@ impl RowLocks {
         let gone = self.owners_with_epochs().filter(|(id, epoch, at)| is_gone(*id, *epoch, *at));
         let gone = Vec::from_iter(gone.map(|(id, ..)| id));
         gone.into_iter().flat_map(|id| self.release(id, now)).collect()
-    }
-
-    /// Drops expired owners. Owners that were granted rows as a result are added to `woken`.
-    pub fn drop_dead(&mut self, now: Duration, woken: &mut Vec<TxnId>) {
-        self.drop_dead_beside(&[], now, woken);
-    }
-
-    /// Whether an owner is dead, and may lose its locks although it is in no request's way. The
-    /// loss of an advisory lock ends its session, so one that nobody wants lasts longer.
-    fn is_expired(&self, id: TxnId, known: &Known, now: Duration) -> bool {
-        let is_unwanted =
-            |key: &Bytes| advisory_lock(key).is_some() && !self.contended.contains(key);
-        let is_spared = || {
-            now <= known.last_seen + ADVISORY_LOCK_TTL
-                && self.spans.of(id).next().is_none()
-                && known.keys.iter().all(is_unwanted)
-        };
-        self.is_dead(id, now) && !is_spared()
-    }
-
-    /// Drops expired owners, and the dead ones that are in a request's way.
-    fn drop_dead_beside(&mut self, in_the_way: &[TxnId], now: Duration, woken: &mut Vec<TxnId>) {
-        let dead = self.owners.iter().filter(|(id, known)| {
-            self.is_expired(**id, known, now) || in_the_way.contains(id) && self.is_dead(**id, now)
-        });
-        let dead: Vec<TxnId> = dead.map(|(id, _)| *id).collect();
-        for id in &dead {
-            woken.extend(self.release(*id, now));
-        }
-        // An owner that was granted a dead owner's row may be dead itself.
-        woken.retain(|id| !dead.contains(id));
     }
 
     /// Removes the locks at or above `bound`, whose rows have left by a split, and returns them.

@@ -1,8 +1,10 @@
 //! Row locks: what is granted to whom, and a model of the invariants under random requests.
 
 use proptest::prelude::*;
+use quorate_proto::NodeId;
 
 use super::*;
+use crate::before_epochs::{ADVISORY_LOCK_TTL, LOCK_TTL};
 
 const MODES: [Mode; 4] = [Mode::KeyShare, Mode::Share, Mode::NoKeyUpdate, Mode::Update];
 const SECOND: Duration = Duration::from_secs(1);
@@ -46,7 +48,9 @@ fn an_owner_with_an_epoch_keeps_its_locks_without_keepalives_until_it_is_gone() 
     let mut locks = Locks::new();
     // The second request of the first owner was overtaken. The second owner has named no epoch.
     for (id, key, epoch) in [(1, "a", 8), (1, "a", 7), (2, "b", 0)] {
-        let who = pb::LockOwner { node_id: 3, epoch, ..who(id) };
+        // The statement was forwarded from node 1.
+        let epoch = NodeEpoch::new(NodeId(3), epoch).to_pb();
+        let who = pb::LockOwner { node_id: 1, epoch, ..who(id) };
         let owner = (TxnId(id), &who, 1);
         locks.rows.ask(&Bytes::from(key), owner, Mode::Update, true, locks.now, &mut Vec::new());
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_catalog::kv::{KvTxn as _, LockStrength, LockWait, RowLock, WriteOp};
 use quorate_proto::epochs::Registered;
-use quorate_proto::{NodeEpoch, NodeId, Timestamp, TxnId, pb};
+use quorate_proto::{NodeEpoch, Timestamp, TxnId, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{SystemClass, advisory_lock, system_key};
 use quorate_types::error::{SqlError, SqlResult};
@@ -81,7 +81,7 @@ impl Grant {
         (epoch, strength): (NodeEpoch, LockStrength),
         who: &pb::LockOwner,
     ) -> SqlResult<Stored> {
-        let owner = pb::LockOwner { id: self.id.clone(), node_id: epoch.node.0, ..who.clone() };
+        let owner = pb::LockOwner { id: self.id.clone(), ..who.clone() };
         let is_retry = AtomicBool::new(false);
         retrying_idempotent(|| async {
             let txn = self.list.begin(&self.kv, &is_retry).await?;
@@ -105,8 +105,8 @@ impl Grant {
                 txn.write(WriteOp::put(self.list.key_of(&self.id), Bytes::new()))?;
             }
             let mode = if is_exclusive { pb::LockMode::Update } else { pb::LockMode::Share };
-            let earlier = before.and_then(|grant| grant.owner).map_or(0, |who| who.epoch);
-            let owner = pb::LockOwner { epoch: earlier.max(epoch.number), ..owner.clone() };
+            let earlier = NodeEpoch::from_pb(before.and_then(|grant| grant.owner?.epoch));
+            let owner = pb::LockOwner { epoch: earlier.max(epoch).to_pb(), ..owner.clone() };
             grants.push(pb::AdvisoryGrant { owner: Some(owner), mode: mode.into() });
             self.may_be_stored.store(true, Ordering::SeqCst);
             self.list.commit(&txn, grants).await?;
@@ -148,15 +148,16 @@ fn take(grants: &mut Vec<pb::AdvisoryGrant>, id: &Bytes) -> Option<pb::AdvisoryG
 /// Rule W9: whether a grant's epoch has ended long enough ago, or its node no longer knows it.
 async fn is_void(kv: &KvClient, owner: &pb::LockOwner) -> bool {
     let epochs = kv.epochs();
-    let node = NodeId(owner.node_id);
-    let has_ended = epochs.has_ended(NodeEpoch::new(node, owner.epoch));
+    let epoch = NodeEpoch::from_pb(owner.epoch);
+    let node = epoch.node;
+    let has_ended = epochs.has_ended(epoch);
     let Some(state) = epochs.state(node) else { return false };
     let grace_end = Timestamp(state.admitted_until).bound_after(ADVISORY_LOCK_GRACE);
     if has_ended && (kv.clock().physical() > grace_end || Bug::AdvisoryGraceSkipped.is_injected()) {
         return true;
     }
     // The process of an earlier epoch cannot know the grant.
-    if state.begun < owner.epoch {
+    if state.begun < epoch.number {
         return false;
     }
     let newest = NodeEpoch::new(node, state.begun);

@@ -35,11 +35,7 @@ impl Locks {
         if who.id.is_empty() {
             who.id = self.owner.id.to_bytes();
         }
-        who.epoch = epoch.number;
-        if !epoch.is_none() {
-            // Inquiries go to the node that runs a forwarded statement, not to its session's.
-            who.node_id = epoch.node.0;
-        }
+        who.epoch = epoch.to_pb();
         who
     }
 }

@@ -11,7 +11,7 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::kv::WriteOp;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
-use quorate_proto::{CallError, Connector, Epochs, NodeId, NodeService, Timestamp, pb};
+use quorate_proto::{CallError, Connector, Epochs, NodeEpoch, NodeId, NodeService, Timestamp, pb};
 use quorate_syntax::table_modes::TableMode;
 use quorate_txn::injected_bugs::{Bug, assert_found};
 use quorate_txn::keys::{SystemClass, system_key};
@@ -179,8 +179,8 @@ async fn lock_from_there(kv: &Arc<KvClient>) -> Bytes {
     let rest = [&THERE.0.to_be_bytes()[..], &[5; 16], &10_u64.to_be_bytes()].concat();
     let lease = system_key(SystemClass::LockLeases, &rest);
     write_all(kv, vec![WriteOp::put(lease.clone(), Bytes::new())]).await.unwrap();
-    let owner =
-        pb::LockOwner { session: SESSION, node_id: THERE.0, epoch: 10, ..Default::default() };
+    let epoch = NodeEpoch::new(THERE, 10).to_pb();
+    let owner = pb::LockOwner { session: SESSION, epoch, ..Default::default() };
     let request = pb::TableLocksRequest {
         owner: Some(owner),
         sequence: 1,

@@ -10,11 +10,10 @@
 //! * `queues`: the lock table.
 //! * `service`: the table with the requests that wait at it, also those of other nodes.
 //! * `grantor`: answers other gateways, and asks them for their locks or revokes their leases.
-//! * `leases`: this gateway's lease. `before_epochs`: the timeout of gateways without an epoch.
+//! * `leases`: this gateway's lease.
 //! * `owner`: the locks of one session, and their release; `session`: their acquisition; `round`:
 //!   one attempt at all gateways.
 
-mod before_epochs;
 #[cfg(test)]
 mod epoch_tests;
 mod grantor;

@@ -119,9 +119,7 @@ impl Owner {
 
     /// Names the session and the present epoch of its gateway in a message.
     pub fn in_epoch(&self, who: pb::LockOwner) -> pb::LockOwner {
-        let epoch = self.kv.epochs().newest();
-        let node_id = if epoch.is_none() { who.node_id } else { epoch.node.0 };
-        pb::LockOwner { session: self.session, node_id, epoch: epoch.number, ..who }
+        pb::LockOwner { session: self.session, epoch: self.kv.epochs().newest().to_pb(), ..who }
     }
 
     /// The complete list of the strong locks.

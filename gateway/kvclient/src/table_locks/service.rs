@@ -14,12 +14,14 @@ use quorate_proto::pb::{self, TableLockWait};
 use quorate_proto::{Epochs, NodeEpoch, NodeId};
 use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_txn::clock::NodeClock;
+use quorate_txn::long_leases;
 use quorate_types::error::SqlResult;
 use tokio::sync::Notify;
 
 use super::leases::Leases;
 use super::queues::{Queues, Request};
-use super::{LockHost, TableLock, before_epochs, excludes_writers};
+use super::{LockHost, TableLock, excludes_writers};
+use crate::before_epochs::TABLE_LOCK_TTL;
 use crate::config::{SETTLING_POLL_INTERVAL, TABLE_LOCK_POLL};
 use crate::runtime;
 
@@ -45,7 +47,7 @@ impl Remote {
     fn is_silent(&self, now: Duration) -> bool {
         let silence = now.saturating_sub(self.heard_at);
         match self.epoch.is_none() {
-            true => before_epochs::is_too_long(silence),
+            true => silence > long_leases::lease(TABLE_LOCK_TTL),
             false => silence > 2 * TABLE_LOCK_POLL,
         }
     }
@@ -308,9 +310,8 @@ impl LockService {
             return;
         }
         (remote.sequence, remote.heard_at) = (request.sequence, self.clock.monotonic());
-        let named =
-            request.owner.as_ref().map(|who| NodeEpoch::new(NodeId(who.node_id), who.epoch));
-        remote.epoch = remote.epoch.max(named.unwrap_or_default());
+        let named = NodeEpoch::from_pb(request.owner.as_ref().and_then(|who| who.epoch));
+        remote.epoch = remote.epoch.max(named);
         if !request.lease.is_empty() || request.is_complete && request.pending.is_empty() {
             remote.lease = Bytes::copy_from_slice(&request.lease);
         }

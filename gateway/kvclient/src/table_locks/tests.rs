@@ -14,9 +14,9 @@ use quorate_syntax::table_modes::TableModes;
 use quorate_txn::clock::{NodeClock, Standing};
 
 use super::LockService;
-use super::before_epochs::TABLE_LOCK_TTL;
 use super::queues::{Queues, Request};
 use crate::KvClient;
+use crate::before_epochs::TABLE_LOCK_TTL;
 use crate::sender::Sender;
 use crate::testing::{Names, TestClock};
 use crate::tests::node_clock;

@@ -70,12 +70,8 @@ async fn a_lock_is_freed_when_its_gateway_denies_its_owner() {
     let epoch = epoch.await;
     let registered = epochs.register(1);
     assert_eq!(leader.denied_by(epoch, &[TxnId(1)]).await.unwrap_or_default(), []);
-    let owner = pb::LockOwner {
-        id: TxnId(1).to_bytes(),
-        node_id: epoch.node.0,
-        epoch: epoch.number,
-        ..pb::LockOwner::default()
-    };
+    let owner =
+        pb::LockOwner { id: TxnId(1).to_bytes(), epoch: epoch.to_pb(), ..pb::LockOwner::default() };
     cluster.lock_as(owner, &k).await.expect("nobody has it");
     drop(registered);
     until("the lock is free", || async { cluster.lock(2, &k).await.ok() }).await;

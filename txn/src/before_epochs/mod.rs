@@ -1,9 +1,16 @@
 //! What the protocol needs only for gateways that have no liveness epoch yet: those of a cluster
 //! below format 49. It goes when no such release can be a peer any more (rule N6).
+//!
+//! * `heartbeats`: those of coordinators. `keepalives`: those of the owners of row locks.
+//! * `grace`: a new leader's wait for the holders of advisory locks.
+
+mod grace;
+pub(crate) mod heartbeats;
+mod keepalives;
 
 use std::time::Duration;
 
-use crate::config::{ATTEMPT_TIMEOUT, LEASE_WAIT, LOCK_WAIT, MAX_CLOCK_OFFSET_MAX};
+use crate::config::{ATTEMPT_TIMEOUT, LEASE_WAIT, LOCK_WAIT, LOOKUP_WAIT, MAX_CLOCK_OFFSET_MAX};
 
 /// A write without a deadline is not admitted later than this after its sending (rule W6).
 pub const OLD_CALLS_LIVE: Duration =
@@ -14,9 +21,9 @@ pub const OLD_CALLS_LIVE: Duration =
 pub const TXN_TTL: Duration = Duration::from_secs(2);
 /// A coordinator that gets its locks within this time of its first request sends hints to their
 /// leaders (rule P10): on no clock can it have been considered dead and recovered yet.
-pub const HINT_TIME: Duration = Duration::from_secs(1);
+const HINT_TIME: Duration = Duration::from_secs(1);
 /// How often a coordinator sends a heartbeat.
-pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// An owner of row locks may lose them after this long without a keepalive.
 pub const LOCK_TTL: Duration = Duration::from_millis(2_500);
 /// An advisory lock lasts this long without a keepalive, and a new leader waits as long for its
@@ -35,7 +42,8 @@ const _: () = assert!(
     "P10: a hint comes before any recovery"
 );
 const _: () = assert!(
-    HEARTBEAT_INTERVAL.as_millis() * 3 <= TXN_TTL.as_millis(),
+    HEARTBEAT_INTERVAL.as_millis() * 3 <= TXN_TTL.as_millis()
+        && LOOKUP_WAIT.as_millis() * 3 <= TXN_TTL.as_millis(),
     "P11: two lost heartbeats do not make a live coordinator look dead"
 );
 const _: () = assert!(

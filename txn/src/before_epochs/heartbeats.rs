@@ -1,22 +1,45 @@
-//! The heartbeats of coordinators (rule P11), on the monotonic clock. One that has an epoch sends
-//! only the notice that it ingests, and is not judged here.
+//! The heartbeats of coordinators that have no epoch (rule P11), on the monotonic clock.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use quorate_proto::TxnId;
+use quorate_proto::{TxnId, pb};
 
-use crate::before_epochs::TXN_TTL;
+use super::{HEARTBEAT_INTERVAL, HINT_TIME, TXN_TTL};
 use crate::long_leases::lease;
+use crate::state::TxnMeta;
+use crate::step::{Action, CallId, TimerId};
 
 /// Entries above which old ones are thrown away. A lost entry only restarts its time.
 const ENTRIES_MAX: usize = 10_000;
+
+/// The timer of a coordinator's next heartbeat, if it sends any.
+pub(crate) fn timer(txn: &TxnMeta, now: Duration) -> Option<Action> {
+    let at = now + HEARTBEAT_INTERVAL;
+    txn.epoch.is_none().then_some(Action::SetTimer { timer: TimerId::Heartbeat, at })
+}
+
+/// Sends a heartbeat, and plans the next one.
+pub(crate) fn send(txn: &TxnMeta, call: CallId, now: Duration, out: &mut Vec<Action>) {
+    let key = txn.anchor.clone();
+    let body = pb::range_request::Body::Heartbeat(pb::HeartbeatRequest {
+        txn_id: txn.id.to_bytes(),
+        anchor: key.clone(),
+        is_ingesting: false,
+    });
+    out.push(Action::Send { call, key, body });
+    out.extend(timer(txn, now));
+}
+
+/// Whether a coordinator may look dead, so long after its first prepare (rule P10).
+pub(crate) fn may_look_dead(txn: &TxnMeta, prepared_for: Duration) -> bool {
+    txn.epoch.is_none() && prepared_for >= HINT_TIME
+}
 
 #[derive(Debug, Clone, Copy, Default)]
 struct LastSign {
     last_seen: Duration,
     first_asked: Option<Duration>,
-    is_ingesting: bool,
 }
 
 impl LastSign {
@@ -27,7 +50,7 @@ impl LastSign {
 
 /// When each coordinator last sent a message, and when it was first looked up.
 #[derive(Debug)]
-pub struct CoordinatorLiveness {
+pub(crate) struct CoordinatorLiveness {
     began: Duration,
     signs: HashMap<TxnId, LastSign>,
 }
@@ -45,22 +68,11 @@ impl CoordinatorLiveness {
         sign.last_seen = sign.last_seen.max(now);
     }
 
-    /// Records that a coordinator, which was just heard, sends the files of its reservations.
-    pub fn note_ingesting(&mut self, id: TxnId) {
-        self.signs.entry(id).and_modify(|sign| sign.is_ingesting = true);
-    }
-
-    /// Whether a coordinator has said so.
-    pub fn is_ingesting(&self, id: TxnId) -> bool {
-        self.signs.get(&id).is_some_and(|sign| sign.is_ingesting)
-    }
-
     /// Records a look-up, and returns whether the coordinator is considered dead.
     pub fn expired(&mut self, id: TxnId, now: Duration) -> bool {
         self.make_room(now);
         let began = self.began;
-        let sign =
-            self.signs.entry(id).or_insert(LastSign { last_seen: began, ..LastSign::default() });
+        let sign = self.signs.entry(id).or_insert(LastSign { last_seen: began, first_asked: None });
         sign.first_asked.get_or_insert(now);
         now >= self.expires_at(id)
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_proto::{TxnId, pb};
 
-use super::{LeaderState, busy, unavailable};
 use crate::injected_bugs::Bug;
 use crate::keys::{self, KeySpan};
+use crate::leader::{LeaderState, busy, unavailable};
 
 impl LeaderState {
     /// Begins a grace of this length, unless a longer one is running.
@@ -43,7 +43,7 @@ impl LeaderState {
 
     /// After the grace, no lock is given back to a holder, because another owner may have had it in
     /// between (W7). The same goes for a holder that may no longer claim it.
-    pub(super) fn refuse_advisory(
+    pub(crate) fn refuse_advisory(
         &self,
         request: &pb::LockRequest,
         owner: TxnId,
