@@ -31,6 +31,24 @@ async fn a_reader_sees_through_a_lock_before_the_verdict_is_replicated() {
     assert_eq!(node.locks(), 2, "what is replicated is as it was");
 }
 
+/// A recovery may have begun, and then a lock that was answered may be a late copy.
+#[tokio::test]
+async fn no_hint_is_sent_while_the_epoch_has_lapsed() {
+    let (node, kv) = cluster();
+    node.split(b"m");
+    write(&kv, &["a", "z"], "1").await.unwrap();
+    kv.settled().await;
+    node.log.lock().clear();
+    let epochs = node.epochs.clone();
+    node.set_fault(Some(Box::new(move |_| {
+        epochs.lapse();
+        FaultKind::Pass
+    })));
+    write(&kv, &["a", "z"], "2").await.unwrap();
+    until(|| node.locks() == 0).await;
+    assert!(!node.log.lock().contains(&"hint"), "{:?}", node.log.lock());
+}
+
 /// A write on top of the lock waits until the anchor has the verdict.
 #[tokio::test]
 async fn a_writer_waits_for_the_resolve() {

@@ -452,7 +452,9 @@ impl Node {
         if request.notified {
             gateway.poll_notifications().await;
         }
-        let catalog_version = gateway.barrier(request.catalog_version).await;
+        let adopted = gateway.barrier(request.catalog_version).await;
+        // A later epoch has not waited for the commits of this one (rule E9).
+        let catalog_version = if self.epochs().newest().number == epoch { adopted } else { 0 };
         pb::BarrierResponse { catalog_version, building_tables: gateway.building_tables(), epoch }
     }
 

@@ -111,7 +111,7 @@ impl KvClient {
         if let Some(newer) = leases.current(epoch).filter(|current| Some(current) != ended) {
             return Ok(newer);
         }
-        let node = self.sender().connector().this_node().map_or(0, |node| node.0);
+        let node = self.sender().connector().this_node().unwrap_or(epoch.node).0;
         let mut rest = [&node.to_be_bytes()[..], &runtime::random_u128().to_be_bytes()].concat();
         if !epoch.is_none() {
             rest.extend(epoch.number.to_be_bytes());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_catalog::KeyDescription;
 use quorate_catalog::kv::ScanProgram;
-use quorate_proto::Timestamp;
+use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 use quorate_types::error::SqlError;
@@ -63,6 +63,21 @@ pub fn cluster_of(
     nodes: Arc<NodeClock>,
 ) -> (Arc<FakeNode>, Arc<KvClient>) {
     let node = FakeNode::new(nodes, Arc::new(Names));
-    let sender = Sender::new(Arc::new(OneNode(node.clone())), gateways, Bytes::new());
-    (node, Arc::new(KvClient::new(sender, Arc::new(Names))))
+    let kv = client_of(&node, gateways);
+    (node, kv)
+}
+
+/// Like [`cluster_of`], in a cluster that has no epochs yet.
+pub fn cluster_before_epochs(
+    gateways: Arc<NodeClock>,
+    nodes: Arc<NodeClock>,
+) -> (Arc<FakeNode>, Arc<KvClient>) {
+    let node = FakeNode::before_epochs(NodeId(1), nodes, Arc::new(Names));
+    let kv = client_of(&node, gateways);
+    (node, kv)
+}
+
+fn client_of(node: &Arc<FakeNode>, clock: Arc<NodeClock>) -> Arc<KvClient> {
+    let sender = Sender::new(Arc::new(OneNode(node.clone())), clock, Bytes::new());
+    Arc::new(KvClient::new(sender, Arc::new(Names)))
 }

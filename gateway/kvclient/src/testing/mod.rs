@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-pub use client::{Names, cluster, cluster_of, node_clock};
+pub use client::{Names, cluster, cluster_before_epochs, cluster_of, node_clock};
 pub use clock::TestClock;
 use parking_lot::Mutex;
 use quorate_proto::pb::node_request::Body::{Checksums, Init, Recovery, Relay};
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::pb::{self, node_request, node_response, range_error, range_request};
-use quorate_proto::{CallError, Connector, Epochs, NodeId, NodeService, Timestamp};
+use quorate_proto::{CallError, Connector, Epochs, NodeEpoch, NodeId, NodeService, Timestamp};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::leader::LeaderState;
 use quorate_txn::recovery::AbandonedTxn;
@@ -28,6 +28,9 @@ use range::{Range, new_leader};
 
 use crate::ranges::covers;
 use crate::{SqlSide, runtime};
+
+/// The number of the epoch that a node has at first.
+pub const FIRST_EPOCH: u64 = 5;
 
 /// Decides the fault for each request.
 pub type Fault = Box<dyn FnMut(&range_request::Body) -> FaultKind + Send>;
@@ -58,8 +61,11 @@ pub struct FakeNode {
     pub registered: Mutex<Vec<u64>>,
     /// The rows of the epochs, as the meta range reports them.
     pub epoch_states: Mutex<Vec<pb::EpochState>>,
-    /// The epoch that answers barriers here.
-    pub epoch: std::sync::atomic::AtomicU64,
+    /// The epochs of this node, which its gateways share. None lapses by itself.
+    pub epochs: Arc<Epochs>,
+    id: NodeId,
+    /// The keys that a fence here covers.
+    pub fenced_spans: Mutex<Vec<pb::Span>>,
     /// The latest deadline that each fence here has covered.
     pub fences: Mutex<Vec<Timestamp>>,
     /// Catalog versions of the barriers that were asked for here.
@@ -86,8 +92,34 @@ pub struct FakeNode {
 }
 
 impl FakeNode {
-    /// Creates a node with one range for all keys.
+    /// Creates a node with a liveness epoch, and one range for all keys.
     pub fn new(clock: Arc<NodeClock>, sql: Arc<dyn SqlSide>) -> Arc<Self> {
+        let node = Self::before_epochs(NodeId(1), clock, sql);
+        node.begin_next_epoch();
+        node
+    }
+
+    /// Gives the node its first epoch, or another one. The earlier ones are fenced.
+    pub fn begin_next_epoch(&self) -> NodeEpoch {
+        let ended = self.epochs.newest().number;
+        let begun = FIRST_EPOCH.max(ended + 1);
+        let row = pb::EpochState { node_id: self.id.0, has_switched: true, ..Default::default() };
+        self.set_epoch_state(pb::EpochState { begun, ended, fenced: ended, ..row });
+        self.epochs.begin(begun);
+        self.epochs.renew(begun, Duration::MAX, Timestamp::MAX);
+        self.epochs.newest()
+    }
+
+    /// Replaces the row of any node at the meta range, and lets the gateways here learn it.
+    pub fn set_epoch_state(&self, state: pb::EpochState) {
+        let mut states = self.epoch_states.lock();
+        states.retain(|row| row.node_id != state.node_id);
+        states.push(state);
+        self.epochs.learn(&states);
+    }
+
+    /// Like [`Self::new`], for a node that has no epoch yet.
+    pub fn before_epochs(id: NodeId, clock: Arc<NodeClock>, sql: Arc<dyn SqlSide>) -> Arc<Self> {
         let descriptor = pb::RangeDescriptor {
             range_id: 1,
             epoch: Some(pb::Epoch { conf: 1, version: 1 }),
@@ -104,7 +136,9 @@ impl FakeNode {
             released: tokio::sync::Notify::new(),
             registered: Mutex::new(vec![1]),
             epoch_states: Mutex::default(),
-            epoch: 0.into(),
+            epochs: Epochs::new(id, || Duration::ZERO),
+            id,
+            fenced_spans: Mutex::new(vec![pb::Span::default()]),
             fences: Mutex::default(),
             barriers: Mutex::new(Vec::new()),
             deltas: Mutex::new(Vec::new()),
@@ -218,7 +252,7 @@ impl FakeNode {
             return Err(pb::RangeError::new(range_error::Kind::StaleRoute(stale), "stale epoch"));
         }
         self.log.lock().push(name(body));
-        range.serve(body, &self.clock, self.sql.as_ref())
+        range.serve(body, &self.clock, &self.epochs, self.sql.as_ref())
     }
 }
 
@@ -297,6 +331,11 @@ impl NodeService for FakeNode {
             if undecided {
                 runtime::pause(Duration::from_millis(20)).await;
             }
+            // A real leader holds such a request back, so the lock's release gets its turn.
+            if matches!(&body, Body::Error(e) if matches!(e.kind, Some(range_error::Kind::Busy(_))))
+            {
+                tokio::task::yield_now().await;
+            }
             if kind == FaultKind::LoseAnswer {
                 return Err(lost());
             }
@@ -334,8 +373,24 @@ impl FakeNode {
         node_response::Body::Barrier(pb::BarrierResponse {
             catalog_version,
             building_tables,
-            epoch: self.epoch.load(Ordering::SeqCst),
+            epoch: self.epochs.newest().number,
         })
+    }
+
+    fn fence(&self, request: &pb::FenceRequest) -> node_response::Body {
+        self.fences.lock().push(self.clock.now().min(Timestamp(request.after)));
+        node_response::Body::Fence(pb::FenceResponse { spans: self.fenced_spans.lock().clone() })
+    }
+
+    fn report(&self) -> pb::ReportResponse {
+        let node = |id: &u64| pb::NodeInfo { node_id: *id, ..Default::default() };
+        pb::ReportResponse {
+            nodes: self.registered.lock().iter().map(node).collect(),
+            format: self.format.load(Ordering::Relaxed),
+            origin_format: self.origin_format.load(Ordering::Relaxed),
+            epochs: self.epoch_states.lock().clone(),
+            ..Default::default()
+        }
     }
 
     fn step_epoch(&self, request: &pb::EpochRequest) -> node_response::Body {
@@ -370,25 +425,11 @@ impl FakeNode {
                 node_response::Body::Allocate(pb::AllocateResponse { first })
             }
             node_request::Body::Barrier(request) => self.barrier(request),
-            node_request::Body::Report(_) => {
-                let node = |id: &u64| pb::NodeInfo { node_id: *id, ..Default::default() };
-                let nodes = self.registered.lock().iter().map(node).collect();
-                let format = self.format.load(std::sync::atomic::Ordering::Relaxed);
-                let origin_format = self.origin_format.load(std::sync::atomic::Ordering::Relaxed);
-                let epochs = self.epoch_states.lock().clone();
-                let report = pb::ReportResponse {
-                    nodes,
-                    format,
-                    origin_format,
-                    epochs,
-                    ..Default::default()
-                };
-                node_response::Body::Report(report)
-            }
+            node_request::Body::Report(_) => node_response::Body::Report(self.report()),
             node_request::Body::Epoch(request) => self.step_epoch(request),
-            node_request::Body::Fence(request) => {
-                self.fences.lock().push(self.clock.now().min(Timestamp(request.after)));
-                node_response::Body::Fence(pb::FenceResponse { spans: vec![pb::Span::default()] })
+            node_request::Body::Fence(request) => self.fence(request),
+            node_request::Body::Inquire(ids) => {
+                node_response::Body::Inquire(self.epochs.answer(ids))
             }
             node_request::Body::Status(_) => node_response::Body::Status(self.status()),
             node_request::Body::WriteFormat(_) => {
@@ -401,7 +442,11 @@ impl FakeNode {
                 node_response::Body::Statement(pb::StatementResponse::default())
             }
             node_request::Body::TableLocks(_) => {
-                node_response::Body::TableLocks(pb::TableLocksResponse::default())
+                let epoch = self.epochs.newest().number;
+                node_response::Body::TableLocks(pb::TableLocksResponse {
+                    epoch,
+                    ..Default::default()
+                })
             }
             node_request::Body::KeepLocks(_) => {
                 node_response::Body::KeepLocks(pb::KeepLocksResponse {})
@@ -423,7 +468,6 @@ impl FakeNode {
             | node_request::Body::Standing(_)
             | node_request::Body::Jobs(_)
             | node_request::Body::Probe(_)
-            | node_request::Body::Inquire(_)
             | node_request::Body::Sessions(_)
             | node_request::Body::Moves(_)
             | node_request::Body::AdvisoryLocks(_)
@@ -446,6 +490,10 @@ impl Connector for OneNode {
 
     fn are_ranges_open(&self) -> bool {
         !quorate_proto::must_rise(self.0.format.load(std::sync::atomic::Ordering::Relaxed))
+    }
+
+    fn epochs(&self) -> &Arc<Epochs> {
+        &self.0.epochs
     }
 
     fn learn(&self, _: &[pb::NodeInfo]) {}

@@ -7,14 +7,16 @@ use bytes::Bytes;
 use quorate_catalog::kv::ScanProgram;
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::pb::{self, range_error, range_request};
-use quorate_proto::{Timestamp, TxnId};
+use quorate_proto::{Epochs, NodeEpoch, Timestamp, TxnId};
 use quorate_txn::apply::StateView;
 use quorate_txn::clock::NodeClock;
+use quorate_txn::config::LOCK_WAIT;
 use quorate_txn::keys::KeySpan;
 use quorate_txn::leader::counters::Drawing;
 use quorate_txn::leader::ingestion::ingested;
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
 use quorate_txn::leader::{Admission, DecidedLock, LeaderState, ReadSet, ReadStart, Window};
+use quorate_txn::liveness::inquiry;
 use quorate_txn::sorted_rows;
 use quorate_txn::state::{TxnMeta, Version};
 use quorate_txn::testing::MemView;
@@ -29,6 +31,11 @@ pub(super) struct Range {
     pub leader: LeaderState,
 }
 
+/// What a leader finds out by an inquiry (rule E10).
+fn is_gone(epochs: &Epochs, epoch: NodeEpoch, id: TxnId) -> bool {
+    epochs.has_ended(epoch) || epochs.answer(&inquiry::about(epoch, &[id])).running.is_empty()
+}
+
 fn floors_command(raise: &pb::RaiseSafePointRequest) -> pb::command::Body {
     let &pb::RaiseSafePointRequest { safe_point, txn_floor } = raise;
     pb::command::Body::RaiseFloors(pb::RaiseFloorsCommand { safe_point, txn_floor })
@@ -39,6 +46,7 @@ impl Range {
         &mut self,
         body: &range_request::Body,
         clock: &NodeClock,
+        epochs: &Epochs,
         sql: &dyn SqlSide,
     ) -> Result<Body, pb::RangeError> {
         use pb::command::Body as C;
@@ -80,7 +88,7 @@ impl Range {
                 txn_id: d.txn_id.clone(),
                 anchor: d.anchor.clone(),
             })),
-            B::Lookup(lookup) => self.lookup(lookup, clock),
+            B::Lookup(lookup) => self.lookup(lookup, clock, epochs),
             B::Check(check) => {
                 let floors = self.view.floors;
                 let start = self.leader.check(check, &floors, &self.view);
@@ -95,7 +103,7 @@ impl Range {
                 self.leader.hint(hint)?;
                 Ok(Body::Hint(pb::HintResponse {}))
             }
-            B::Lock(lock) => self.lock(lock, clock),
+            B::Lock(lock) => self.lock(lock, clock, epochs),
             B::Draw(draw) => self.draw(draw, clock),
             B::Unlock(unlock) => {
                 let id = TxnId::from_bytes(&unlock.owner_id).ok_or_else(|| invalid("id"))?;
@@ -202,9 +210,18 @@ impl Range {
     }
 
     /// Nothing blocks here: a request that would have to wait gets an error and must retry.
-    fn lock(&mut self, lock: &pb::LockRequest, clock: &NodeClock) -> Result<Body, pb::RangeError> {
+    fn lock(
+        &mut self,
+        lock: &pb::LockRequest,
+        clock: &NodeClock,
+        epochs: &Epochs,
+    ) -> Result<Body, pb::RangeError> {
         let mut progress = Progress::default();
         let (view, now) = (&self.view, clock.monotonic());
+        let is_left = |id: TxnId, epoch: NodeEpoch, last_seen: Duration| {
+            last_seen + LOCK_WAIT <= now && is_gone(epochs, epoch, id)
+        };
+        self.leader.rows.drop_gone(is_left, now);
         let step = self.leader.lock(lock, &mut progress, view, now, &mut Vec::new());
         match step.map_err(|e| invalid(&e.to_string()))? {
             Locking::Done(done) => Ok(Body::Lock(done)),
@@ -237,13 +254,14 @@ impl Range {
         &mut self,
         lookup: &pb::LookupRequest,
         clock: &NodeClock,
+        epochs: &Epochs,
     ) -> Result<Body, pb::RangeError> {
         let meta = lookup.txn.as_ref().and_then(TxnMeta::from_pb);
         let meta = meta.ok_or_else(|| invalid("no transaction"))?;
         let record =
             self.view.record(&meta.anchor, meta.id).map_err(|e| invalid(&e.to_string()))?;
-        let mut answer =
-            self.leader.lookup(&meta, record.as_ref(), clock.monotonic(), |_| false)?;
+        let is_gone = |epoch| is_gone(epochs, epoch, meta.id);
+        let mut answer = self.leader.lookup(&meta, record.as_ref(), clock.monotonic(), is_gone)?;
         self.leader.push((&meta, record.as_ref()), Timestamp(lookup.push_to), &mut answer);
         Ok(Body::Lookup(answer))
     }

@@ -130,9 +130,7 @@ impl CatalogStore {
     pub(super) fn adopt_successor(&self, copy: Committed) {
         let mut pins = self.pins.lock();
         let lease = pins.lease();
-        if copy.catalog.version() > pins.current.catalog.version()
-            && self.kv.clock().monotonic() < lease.until
-        {
+        if copy.catalog.version() > pins.current.catalog.version() && lease.is_valid(&self.kv) {
             self.adopt(&mut pins, copy, lease);
         }
     }
@@ -140,7 +138,8 @@ impl CatalogStore {
     /// Adopts a catalog unless a newer one is known, and renews its lease. Within one version, the
     /// copy read last has the current storage parameters.
     fn adopt(&self, pins: &mut PinTable, copy: Committed, lease: Lease) {
-        if pins.adopt(&copy, self.kv.clock().monotonic(), lease) {
+        let is_fresh = pins.lease().is_valid(&self.kv);
+        if pins.adopt(&copy, is_fresh, lease) {
             self.kv.copies.renew(|table_copy| is_valid(table_copy, &copy.catalog), pins.lease());
             let has = |link| copy.catalog.linked(link).next().is_some();
             self.has_groups.store(has(Link::Sharded), Ordering::SeqCst);
@@ -193,14 +192,46 @@ impl CatalogStore {
         self.kv.copies.renew(|_| true, pins.lease());
     }
 
+    /// The epoch of the next lease. A gateway that stops still reads for barriers, but gets none.
+    async fn epoch(&self) -> Result<NodeEpoch, SqlError> {
+        match self.is_given_up() {
+            true => Ok(self.kv.epochs().newest()),
+            false => self.kv.valid_epoch().await,
+        }
+    }
+
+    fn is_given_up(&self) -> bool {
+        self.pins.lock().is_given_up
+    }
+
     async fn reload(&self, knows_locks: &mut Option<NodeEpoch>) -> Result<(), SqlError> {
-        // A gateway that stops still reads for barriers, but gets no lease.
-        let is_given_up = || self.pins.lock().is_given_up;
-        let epoch =
-            if is_given_up() { self.kv.epochs().newest() } else { self.kv.valid_epoch().await? };
-        let lease = Lease { epoch, until: before_epochs::end_of_lease(&self.kv, epoch) };
-        let mut copy = self.committed();
-        let version_before = copy.catalog.version();
+        loop {
+            let epoch = self.epoch().await?;
+            let lease = Lease { epoch, until: before_epochs::end_of_lease(&self.kv, epoch) };
+            let known = self.committed();
+            let version_before = known.catalog.version();
+            let mut copy = self.read_in(epoch, known, knows_locks).await?;
+            // This waits out a lapse, which would cost the pins their move.
+            if self.epoch().await? != epoch {
+                continue;
+            }
+            let mut pins = self.pins.lock();
+            // A delta may have overtaken the read. Its version inherits this lease too.
+            if (version_before..pins.current.catalog.version()).contains(&copy.catalog.version()) {
+                copy = pins.current.clone();
+            }
+            self.adopt(&mut pins, copy, lease);
+            return Ok(());
+        }
+    }
+
+    /// Brings a copy up to date, with all that a lease of this epoch needs.
+    async fn read_in(
+        &self,
+        epoch: NodeEpoch,
+        mut copy: Committed,
+        knows_locks: &mut Option<NodeEpoch>,
+    ) -> Result<Committed, SqlError> {
         loop {
             let txn = Txn::begin(self.kv.clone(), true);
             copy = copy.updated(&txn).await?;
@@ -211,8 +242,8 @@ impl CatalogStore {
                 copy = Committed::read(&txn).await?;
             }
             // Rule N12: this follows the read, so a gateway never removes the mark of its own stop.
-            if is_given_up() {
-                break;
+            if self.is_given_up() {
+                return Ok(copy);
             }
             if let Some((mark, value)) = mark.zip(values.last().cloned().flatten()) {
                 knows_locks.take_if(|_| value == before_epochs::FENCED);
@@ -227,16 +258,9 @@ impl CatalogStore {
                 }
                 *knows_locks = Some(epoch);
             } else {
-                break;
+                return Ok(copy);
             }
         }
-        let mut pins = self.pins.lock();
-        // A delta may have overtaken the read. Its version inherits this lease too.
-        if (version_before..pins.current.catalog.version()).contains(&copy.catalog.version()) {
-            copy = pins.current.clone();
-        }
-        self.adopt(&mut pins, copy, lease);
-        Ok(())
     }
 
     /// Ends the lease for good. Returns when no commit that began under it can be admitted any more
@@ -247,9 +271,8 @@ impl CatalogStore {
             pins.is_given_up = true;
             self.end_leases(&mut pins);
         }
-        while self.pins.lock().open.values().any(|pin| pin.is_committing)
-            && !Bug::FencedBeforeSettled.is_injected()
-        {
+        let epoch = self.kv.epochs().newest();
+        while self.pins.lock().has_commit(epoch) && !Bug::FencedBeforeSettled.is_injected() {
             runtime::pause(BARRIER_POLL_INTERVAL).await;
         }
     }
@@ -354,8 +377,10 @@ impl CatalogStore {
         Some(known.1.clone())
     }
 
-    /// Adopts at least `version` and returns when no older transaction can commit any more.
+    /// Adopts at least `version` and returns when no older transaction can commit any more, except
+    /// in the epochs that had ended at the call.
     pub async fn barrier(&self, version: u64) -> Result<u64, SqlError> {
+        let epoch = self.kv.epochs().newest();
         if self.current().version() < version {
             self.refresh().await?;
         }
@@ -363,7 +388,7 @@ impl CatalogStore {
         loop {
             let unpinned = self.unpinned.notified();
             let waited = self.kv.clock().monotonic() - started;
-            if !self.pins.lock().older_may_commit(version, waited >= BARRIER_GRACE) {
+            if !self.pins.lock().older_may_commit(version, epoch, waited >= BARRIER_GRACE) {
                 return Ok(self.current().version());
             }
             runtime::within(BARRIER_POLL_INTERVAL, unpinned).await;
@@ -419,7 +444,7 @@ mod tests {
         use quorate_planner::kv::TableMode;
 
         let physical = TestClock::new();
-        let (_, kv) = cluster_of(node_clock(physical.clone()), node_clock(physical.clone()));
+        let (node, kv) = cluster_of(node_clock(physical.clone()), node_clock(physical));
         let store = CatalogStore::new(kv.clone(), Duration::from_secs(60));
         store.refresh().await.unwrap();
         let pin = store.pin();
@@ -427,10 +452,8 @@ mod tests {
             pin.right().add_uses(&store.committed(), &[(ObjectId(7), TableMode::RowExclusive)])
         );
         write_all(&kv, vec![put_version(1)]).await.unwrap();
-        let newer = store.committed().updated(&Txn::begin(kv.clone(), true)).await.unwrap();
-        let next =
-            Lease { epoch: NodeEpoch::new(quorate_proto::NodeId(1), 7), until: Duration::MAX };
-        store.pins.lock().adopt(&newer, kv.clock().monotonic(), next);
+        node.begin_next_epoch();
+        store.refresh().await.unwrap();
         let error = pin.right().refusal();
         assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
         assert!(error.message.contains("lost track of schema changes"), "{error}");

@@ -33,7 +33,8 @@ pub struct PinState {
     /// The transaction may have run without a change that was already acknowledged.
     pub has_lapsed: bool,
     pub is_revoked: bool,
-    pub is_committing: bool,
+    /// The liveness epoch in which its commit has begun.
+    pub committing: Option<NodeEpoch>,
     /// Raised when the snapshots so far lose their right to move.
     pub epoch: u32,
 }
@@ -118,9 +119,9 @@ impl PinTable {
     }
 
     /// Takes a copy that was just read as the newest, and extends its lease. Returns `false` if a
-    /// newer one is known. Barriers have not reached the gateway between two epochs, so no pin
-    /// moves over that gap (rule E7). The lapse of an epoch is no gap.
-    pub fn adopt(&mut self, copy: &Committed, now: Duration, lease: Lease) -> bool {
+    /// newer one is known. Pins move to another version only if the lease so far `is_fresh`.
+    /// Otherwise a barrier may have left this gateway out (rule E7).
+    pub fn adopt(&mut self, copy: &Committed, is_fresh: bool, lease: Lease) -> bool {
         let version = copy.catalog.version();
         if version < self.current.catalog.version() {
             return false;
@@ -128,7 +129,6 @@ impl PinTable {
         if std::mem::replace(&mut self.epoch, lease.epoch) != lease.epoch {
             self.end_leases();
         }
-        let is_fresh = now < self.lease().until;
         let old = std::mem::replace(&mut self.current, copy.clone());
         for pin in self.open.values_mut().filter(|_| version > old.catalog.version()) {
             if !is_fresh && pin.uses.is_empty() {
@@ -174,16 +174,29 @@ impl PinTable {
                 && mode != TableMode::AccessShare
                 && TableModes::of(mode).conflict_with(strong)
         };
-        self.open.values().any(|pin| pin.is_committing && pin.uses.iter().any(conflicts))
+        self.open.values().any(|pin| pin.committing.is_some() && pin.uses.iter().any(conflicts))
     }
 
-    /// Whether a pin below this version may still commit. With `revoke`, revokes those that have
-    /// not begun to.
-    pub fn older_may_commit(&mut self, version: u64, revoke: bool) -> bool {
+    /// The pins that an epoch answers for. The commits of earlier epochs are fenced (rule E9).
+    fn of_epoch(
+        open: &mut BTreeMap<u64, PinState>,
+        epoch: NodeEpoch,
+    ) -> impl Iterator<Item = &mut PinState> {
+        open.values_mut().filter(move |pin| pin.committing.is_none_or(|of| of >= epoch))
+    }
+
+    /// Whether a commit of this epoch, or of a later one, is not settled.
+    pub fn has_commit(&mut self, epoch: NodeEpoch) -> bool {
+        Self::of_epoch(&mut self.open, epoch).any(|pin| pin.committing.is_some())
+    }
+
+    /// Whether a pin below this version may still commit in this epoch or a later one. With
+    /// `revoke`, revokes those that have not begun to.
+    pub fn older_may_commit(&mut self, version: u64, epoch: NodeEpoch, revoke: bool) -> bool {
         let mut may = false;
-        for pin in self.open.values_mut() {
+        for pin in Self::of_epoch(&mut self.open, epoch) {
             if pin.stuck.as_ref().unwrap_or(&self.current).catalog.version() < version {
-                pin.is_revoked |= revoke && !pin.is_committing;
+                pin.is_revoked |= revoke && pin.committing.is_none();
                 may |= !pin.is_revoked;
             }
         }

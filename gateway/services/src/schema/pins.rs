@@ -167,7 +167,7 @@ impl Pin {
             )
             .with_detail("Without it, it cannot know whether tables have been changed."));
         }
-        table.open.entry(*id).and_modify(|pin| pin.is_committing = true);
+        table.open.entry(*id).and_modify(|pin| pin.committing = Some(lease.epoch));
         Ok((start, lease.epoch))
     }
 }

@@ -25,7 +25,6 @@ use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_request::Body;
-use quorate_services::before_epochs::CATALOG_LEASE;
 use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
@@ -409,8 +408,8 @@ async fn a_snapshot_is_read_by_the_schema_it_was_taken_with() {
     assert_eq!(value(&mut reader, by_index).await, Ok(Some("1".into())));
 }
 
-/// A gateway that missed a change and whose catalog lease has expired refreshes the catalog before
-/// it reads, and does not read if the refresh fails.
+/// A gateway that missed a change, and whose epoch has ended, refreshes the catalog before it
+/// reads, and does not read if the refresh fails.
 #[tokio::test]
 async fn a_gateway_that_was_not_told_of_a_change_does_not_read_by_what_it_knew() {
     let (physical, clock, node, cut_off) = indexed().await;
@@ -419,7 +418,7 @@ async fn a_gateway_that_was_not_told_of_a_change_does_not_read_by_what_it_knew()
     let by_index = "SELECT k FROM t WHERE v = 5";
     assert_eq!(value(&mut reader, by_index).await, Ok(Some("1".into())));
     run(&mut other, "TRUNCATE t; INSERT INTO t VALUES (42, 5)").await.unwrap();
-    physical.advance(CATALOG_LEASE + Duration::from_secs(1));
+    node.begin_next_epoch();
     let catalog = catalog_span();
     node.set_fault(Some(Box::new(move |body| match body {
         Body::Scan(scan) if catalog.start <= scan.start && scan.start < catalog.end => {

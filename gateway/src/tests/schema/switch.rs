@@ -2,6 +2,7 @@
 
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::TableLocks;
+use quorate_proto::Epochs;
 
 use super::*;
 
@@ -28,7 +29,7 @@ fn begin(epochs: &Epochs, row: pb::EpochState) {
 
 /// Ends a transaction that has locked a table before epochs, and was silent for a while.
 async fn keep_lock(silence: Duration, row: pb::EpochState) -> Result<(), SqlState> {
-    let cluster = cluster(1, &[1]);
+    let cluster = cluster_before_epochs(1, &[1]);
     let gateway = &cluster.gateway;
     gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     let table = gateway.catalog().current().table(&QualifiedName::public("t")).unwrap().id;
@@ -58,7 +59,7 @@ async fn a_transaction_keeps_its_locks_unless_others_may_have_left_its_gateway_o
 /// Commits while the first attempt is lost, and the first epoch begins with this bound. Returns the
 /// outcome, and the deadline of each attempt.
 async fn commit_at_the_switch(bound: Timestamp) -> (Result<(), SqlState>, Vec<u64>) {
-    let cluster = cluster(1, &[1]);
+    let cluster = cluster_before_epochs(1, &[1]);
     cluster.gateway.catalog().refresh().await.unwrap();
     let epochs = cluster.gateway.kv().epochs().clone();
     let deadlines = Arc::new(Mutex::new(Vec::new()));
