@@ -174,6 +174,9 @@ impl Duties {
             let interval = system_duration(&gateway.catalog.current(), "quorate.check_interval");
             Schedule::look(checks, &gateway.checker, &gateway.jobs, interval).map(Ok).boxed()
         });
+        self.add("free abandoned advisory locks", OneNode, SWEEP_INTERVAL, |gateway, ()| {
+            gateway.kv.sweep_advisory_locks(SWEEP_INTERVAL).boxed()
+        });
     }
 }
 

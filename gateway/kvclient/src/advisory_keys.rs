@@ -59,6 +59,16 @@ pub fn subject_of(lock: &[u8]) -> Option<Subject> {
     })
 }
 
+/// The database of an advisory lock, given without the prefix of its key.
+pub fn database_of(lock: &[u8]) -> ObjectId {
+    match lock {
+        [IN_DATABASE, rest @ ..] if rest.len() >= 16 => {
+            ObjectId(u64::from_be_bytes(rest[..8].try_into().unwrap_or_default()))
+        }
+        _ => FIRST_DATABASE,
+    }
+}
+
 /// The key of a table lock.
 pub fn row_of_table(table: ObjectId) -> Bytes {
     keys::advisory_key(&[&[TABLE][..], &table.0.to_be_bytes()].concat())
@@ -81,6 +91,7 @@ mod tests {
                 let row = row_of(database, key);
                 let subject = keys::advisory_lock(&row).and_then(subject_of);
                 assert!(matches!(subject, Some(Subject::Advisory(read)) if read == key), "{key}");
+                assert_eq!(keys::advisory_lock(&row).map(database_of), Some(database));
                 assert!(seen.insert(row), "{key} in {database}");
             }
         }

@@ -1,12 +1,16 @@
 //! Collects the locks of all nodes for a report.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kvclient::KvClient;
+use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::session::coverage::Listing;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_services::cluster::roll_call::{Excuse, RollCall};
+use quorate_txn::keys::advisory_lock;
+
+use crate::config::SESSION_LIST_TIMEOUT;
 
 /// What a report needs to know of the locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,9 +23,9 @@ pub(crate) enum Detail {
     Waits,
 }
 
-/// The row locks and table locks of all nodes.
+/// The row locks, advisory locks and table locks of all nodes.
 pub(crate) async fn list_locks(
-    kv: &KvClient,
+    kv: &Arc<KvClient>,
     detail: Detail,
     patience: Duration,
 ) -> Listing<pb::RowLock> {
@@ -31,7 +35,10 @@ pub(crate) async fn list_locks(
         (node, node_request::Body::ListLocks(request))
     };
     let requests = kv.sender().connector().nodes().into_iter().map(to).collect();
-    let call = RollCall::take(kv, requests, Excuse::Down, patience).await;
+    let (call, grants) = futures::join!(
+        RollCall::take(kv, requests, Excuse::Down, patience),
+        stored_grants(kv, detail)
+    );
     let mut all = Listing { rows: Vec::new(), gap: call.gap() };
     for answer in call.answers {
         let node_response::Body::ListLocks(list) = answer else { continue };
@@ -41,6 +48,19 @@ pub(crate) async fn list_locks(
             all.gap = Some(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
     }
+    if let Some(grants) = grants {
+        let is_queued_on = |lock: &pb::RowLock| advisory_lock(&lock.key).is_some();
+        all.rows.retain(|lock| !(lock.granted && lock.table_mode == 0 && is_queued_on(lock)));
+        all.rows.extend(grants);
+    }
     all.rows.extend(kv.table_locks.list(waiting_only));
     all
+}
+
+/// The holders of advisory locks (rule W9). Without this list, their row locks stand for them.
+async fn stored_grants(kv: &Arc<KvClient>, detail: Detail) -> Option<Vec<pb::RowLock>> {
+    if detail == Detail::Waits || kv.epochs().has_old_holders() {
+        return None;
+    }
+    runtime::within(SESSION_LIST_TIMEOUT, Box::pin(kv.list_advisory_locks())).await?.ok()
 }

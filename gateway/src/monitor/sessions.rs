@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use quorate_kvclient::advisory_keys::{Subject, subject_of};
+use quorate_kvclient::advisory_keys::{Subject, database_of, subject_of};
 use quorate_kvclient::prepared::Prepared;
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::databases::MAIN;
@@ -382,8 +382,28 @@ impl ClusterSessions {
         let sessions: BTreeMap<_, _> = sessions.iter().map(|row| (row.lock_session, row)).collect();
         let (catalog, now) = (self.catalog.current(), self.kv.clock().physical().to_micros());
         let mut listed = BTreeSet::new();
+        let first = catalog.of(&None);
+        let databases = first.all_databases(MAIN);
+        let name_of = |database| {
+            let found = databases.iter().find(|(id, _)| *id == database);
+            found.map_or("", |(_, name)| name).to_owned()
+        };
         let row = |lock: &pb::RowLock| {
-            let (session, (on, mode)) = (sessions.get(&session_of(lock))?, shown(&catalog, lock)?);
+            let (on, mode) = shown(&catalog, lock)?;
+            let Some(session) = sessions.get(&session_of(lock)) else {
+                // The advisory locks of a node outlast its answers (rule W9).
+                let node = NodeId(lock.owner.as_ref()?.epoch?.node_id);
+                let database = name_of(database_of(advisory_lock(&lock.key)?));
+                let is_kept = matches!(on, Locked::Advisory(_)) && self.kv.epochs().is_silent(node);
+                let holder = Holder::Unreachable;
+                return is_kept.then_some(LockRow {
+                    holder,
+                    database,
+                    on,
+                    mode,
+                    waits_since: None,
+                });
+            };
             if let Locked::Relation(table) | Locked::Object(table) = on
                 && !listed.insert((session.pid, table, mode))
             {
@@ -400,13 +420,10 @@ impl ClusterSessions {
             })
         };
         let mut rows = Vec::from_iter(locks.iter().filter_map(row));
-        let first = catalog.of(&None);
-        let databases = first.all_databases(MAIN);
         for prepared in prepared.rows {
-            let database = databases.iter().find(|(id, _)| *id == prepared.database);
             rows.extend(prepared.tables.iter().map(|(table, mode)| LockRow {
                 holder: Holder::Prepared(prepared.xid()),
-                database: database.map_or("", |(_, name)| name).to_owned(),
+                database: name_of(prepared.database),
                 on: Locked::Relation(*table),
                 mode: mode.name(),
                 waits_since: None,

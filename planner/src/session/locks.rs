@@ -31,6 +31,8 @@ pub enum Holder {
     Session(i32),
     /// The prepared transaction with this `xid`.
     Prepared(u32),
+    /// A session of a node that does not answer.
+    Unreachable,
 }
 
 /// A lock that is held or waited for.
@@ -75,6 +77,7 @@ pub(super) async fn all(session: &SessionValues, table: &SystemTable) -> SqlResu
         ("virtualtransaction", _) => match row.holder {
             Holder::Session(pid) => format!("{pid}/0").into(),
             Holder::Prepared(xid) => format!("-1/{xid}").into(),
+            Holder::Unreachable => text("-1/0"),
         },
         ("pid", _) if let Holder::Session(pid) = row.holder => Datum::Int(pid.into()),
         ("mode", _) => text(row.mode),

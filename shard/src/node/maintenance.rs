@@ -7,7 +7,7 @@
 //! * *holder* and *grantor*: begin and end liveness epochs (`epochs`).
 //! * *inquirer*: frees the row locks of owners that run no more (`inquiries`).
 //! * *compactor*: frees the disk space of dropped tables and old versions (`compactions`).
-//! * *collector*: asks the gateways for their advisory locks after an election (`grace`).
+//! * *collector*: asks the gateways for their advisory locks after an election (`before_epochs`).
 //! * *watcher*: logs silent nodes and ranges without a majority (`outages`).
 //! * *settler*: cleans up after merges (`merges`).
 //! * *placer*: for the ranges led here: leadership transfers (`leads`), floors, splits by size and
@@ -109,7 +109,7 @@ impl Node {
             runtime::spawn(async move { inquirer.free_locks_on().await }),
             runtime::spawn(async move { watcher.watch_outages().await }),
             runtime::spawn(async move { starter.get_ready().await }),
-            runtime::spawn(async move { collector.end_graces_on().await }),
+            runtime::spawn(async move { collector.keep_old_locks().await }),
             runtime::spawn(async move { successor.replace_predecessors().await }),
             runtime::spawn(async move { timekeeper.keep_time().await }),
             runtime::spawn(async move { keeper.keep().await }),

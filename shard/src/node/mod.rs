@@ -22,6 +22,7 @@
     reason = "errors carry their cure, are rare, and leave the node as they are"
 )]
 
+mod before_epochs;
 pub mod clock;
 mod compactions;
 pub mod config;
@@ -32,7 +33,6 @@ mod doubles;
 mod epochs;
 mod floors;
 mod formats;
-mod grace;
 pub mod identity;
 mod inquiries;
 mod leads;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{NodeEpoch, TxnId, pb};
 use quorate_txn::before_epochs::ADVISORY_LOCK_LIFETIME;
-use quorate_txn::keys::has_advisory_keys;
+use quorate_txn::keys::{advisory_lock, has_advisory_keys};
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
 use quorate_txn::leader::row_locks::RowLocks;
 use quorate_txn::leader::{LeaderState, ReadSet, busy};
@@ -197,6 +197,13 @@ impl Replica {
         (locked_in, progress): &mut (u64, Progress),
     ) -> Result<Step<'_>, pb::RangeError> {
         let term = self.lead()?;
+        // Rule W9: a gateway that has missed the switch would not store its lock.
+        if request.owner.as_ref().is_some_and(|who| who.epoch.is_none())
+            && request.keys.iter().any(|key| advisory_lock(key).is_some())
+            && !self.node.epochs.has_old_holders()
+        {
+            return Err(errors::unavailable("an advisory lock needs a liveness epoch"));
+        }
         if std::mem::replace(locked_in, term) != term {
             *progress = Progress::default();
         }
@@ -301,7 +308,7 @@ impl Replica {
         core.parked.wake(&woken);
     }
 
-    /// Rule W9: begins a grace if the range has the keys of advisory locks.
+    /// Rule W9: begins a grace if the range may have advisory locks that are not stored.
     pub(super) fn begin_grace(
         &self,
         leader: &mut LeaderState,
@@ -309,7 +316,8 @@ impl Replica {
         length: Duration,
     ) {
         let bounds = state.descriptor.as_ref().map(span_of).unwrap_or_default();
-        if !length.is_zero() && has_advisory_keys(&bounds.start, &bounds.end) {
+        let is_needed = !length.is_zero() && self.node.epochs.has_old_holders();
+        if is_needed && has_advisory_keys(&bounds.start, &bounds.end) {
             leader.begin_grace(length, self.node.clock.monotonic());
             self.node.grace_began.notify_one();
         }

@@ -24,7 +24,7 @@ const ROOMY_BYTES: u64 = 8 << 30;
 enum Purpose {
     /// A small change of the system's keys, such as the drop of a table.
     System,
-    /// Rows are only deleted, or notifications sent.
+    /// Rows are only deleted, notifications sent, or an advisory lock taken.
     Deletion,
     Growth,
 }
@@ -37,10 +37,13 @@ impl Purpose {
         {
             return Self::Growth;
         }
-        // Clients go on notifying, and must leave the room that a drop needs.
-        let notifications = [SYSTEM_TAG, SystemClass::Notifications as u8];
-        let notifies = |write: &pb::Write| !write.delete && write.key.starts_with(&notifications);
-        match writes.iter().all(is_of_system) && !writes.iter().all(notifies) {
+        // Clients go on notifying and locking, and must leave the room that a drop needs.
+        let puts = |write: &pb::Write, class: SystemClass| {
+            !write.delete && write.key.starts_with(&[SYSTEM_TAG, class as u8])
+        };
+        let is_of_clients = writes.iter().all(|write| puts(write, SystemClass::Notifications))
+            || writes.iter().any(|write| puts(write, SystemClass::AdvisoryGrants));
+        match writes.iter().all(is_of_system) && !is_of_clients {
             true => Self::System,
             false => Self::Deletion,
         }

@@ -112,11 +112,69 @@ async fn a_lock_outlives_the_node_that_keeps_it() {
         // The new leader has no queue, but the grant is stored.
         other.batch_execute("SELECT pg_advisory_lock(2)").await.expect("it is free in the end");
         assert!(!ask(&other, "SELECT pg_try_advisory_lock(1)").await, "victim {victim}");
+        let holders = "SELECT count(pid) FROM pg_locks WHERE objid = 1 AND granted";
+        assert_eq!(text(&other, holders).await, "1", "victim {victim}");
         assert!(ask(&holder, "SELECT pg_advisory_unlock(1)").await);
         assert!(ask(&other, "SELECT pg_try_advisory_lock(1)").await);
         cluster.restart(victim);
         cluster.wait_until_replicated(PATIENCE).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_lock_of_a_dead_node_is_listed_until_it_is_free() {
+    let _permit = permit::light().await;
+    let mut cluster = Cluster::three().await;
+    let holder = bank::connect(&cluster.url(2)).await.expect("it answers");
+    let other = bank::connect(&cluster.url(1)).await.expect("it answers");
+    text(&holder, "SELECT pg_advisory_lock(1)").await;
+    cluster.kill(2);
+    let listed = "SELECT objid, pid, datname = current_database() \
+                  FROM pg_locks JOIN pg_database d ON d.oid = database WHERE locktype = 'advisory'";
+    for (what, rows) in [("it is listed", "1||t"), ("it is no longer listed", "")] {
+        wait_until_async(what, PATIENCE, async || text(&other, listed).await == rows).await;
+    }
+    assert!(ask(&other, "SELECT pg_try_advisory_lock(1)").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_only_block_takes_many_locks_in_one_statement() {
+    let database = Database::alone().await;
+    let one = bank::connect(&database.url(0)).await.expect("it answers");
+    let other = bank::connect(&database.url(1)).await.expect("it answers");
+    let all = "SELECT count(*) FROM generate_series(1, 600) n WHERE pg_try_advisory_lock(n)";
+    assert_eq!(text(&one, &format!("BEGIN READ ONLY; {all}; COMMIT")).await, "600");
+    assert_eq!(text(&other, all).await, "0");
+    let listed = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
+    assert_eq!(text(&other, listed).await, "600");
+    text(&one, "CREATE TABLE t (n int); INSERT INTO t VALUES (1)").await;
+    text(&one, "SELECT pg_advisory_unlock_all()").await;
+    assert_eq!(text(&one, listed).await, "0");
+}
+
+/// Each worker also has a shared lock that all others have.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workers_that_poll_for_jobs_do_each_once() {
+    let database = Database::alone().await;
+    let admin = bank::connect(&database.url(0)).await.expect("it answers");
+    text(&admin, "CREATE TABLE done (job int)").await;
+    let work = async |worker: usize| {
+        let client = bank::connect(&database.url(worker % 2)).await.expect("it answers");
+        for job in 1..=20 {
+            assert!(ask(&client, "SELECT pg_try_advisory_lock_shared(0)").await);
+            if ask(&client, &format!("SELECT pg_try_advisory_lock({job})")).await {
+                if !ask(&client, &format!("SELECT EXISTS (SELECT FROM done WHERE job = {job})"))
+                    .await
+                {
+                    text(&client, &format!("INSERT INTO done VALUES ({job})")).await;
+                }
+                assert!(ask(&client, &format!("SELECT pg_advisory_unlock({job})")).await);
+            }
+            assert!(ask(&client, "SELECT pg_advisory_unlock_shared(0)").await);
+        }
+    };
+    futures::future::join_all((0..6).map(work)).await;
+    assert_eq!(text(&admin, "SELECT count(*), count(DISTINCT job) FROM done").await, "20|20");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -32,6 +32,7 @@ async fn a_bank_at_work_is_backed_up_and_restored_by_another_cluster() {
     bank.wait_for_commits(30, PATIENCE).await;
     let client = bank::connect(from.url()).await.expect("it answers");
     let before = transfers(&client).await;
+    client.batch_execute("SELECT pg_advisory_lock(1)").await.expect("it is free");
     let backup = format!("BACKUP INTO {url}");
     let done = client.query_one(&backup, &[]).await.expect("it is backed up");
     let written = bank.commits();
@@ -55,6 +56,8 @@ async fn a_bank_at_work_is_backed_up_and_restored_by_another_cluster() {
     let restore = format!("RESTORE FROM {url}");
     let restored = client.query_one(&restore, &[]).await.expect("it is restored");
     assert!(restored.get::<_, i64>("rows") >= done.get::<_, i64>("rows"));
+    let lock = client.query_one("SELECT pg_try_advisory_lock(1)", &[]).await.expect("it answers");
+    assert!(lock.get::<_, bool>(0), "a backup has no advisory locks");
     let balances = "SELECT sum(balance)::int8 FROM account";
     let sum: i64 = client.query_one(balances, &[]).await.expect("it is read").get(0);
     assert_eq!(sum, ACCOUNTS * 1_000);

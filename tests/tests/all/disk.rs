@@ -106,6 +106,8 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let sort = "SELECT count(v) FROM (SELECT repeat('x', 2000) || g v \
                 FROM generate_series(1, 40000) g ORDER BY g DESC OFFSET 1) s";
     assert_eq!(sqlstate(&client.batch_execute(sort).await.expect_err("it cannot spill")), "53100");
+    let locked = "SELECT pg_advisory_lock(1); SELECT pg_advisory_unlock(1)";
+    client.batch_execute(locked).await.expect("a tool that frees space may take its lock");
     client.batch_execute("DELETE FROM full WHERE id = 1").await.expect("a delete makes room");
     for cure in ["TRUNCATE spare", "DROP TABLE spare"] {
         client.batch_execute(cure).await.expect(cure);

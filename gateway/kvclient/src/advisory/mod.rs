@@ -5,14 +5,17 @@
 //! no epoch, that row lock is also timed and claimed in the old way (`locks::before_epochs`).
 
 mod grant;
+mod rows;
 #[cfg(test)]
 mod tests;
+mod void;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{LockStrength, LockWait};
 use quorate_proto::{NodeEpoch, pb};
@@ -21,11 +24,14 @@ use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::SqlResult;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-pub use self::grant::ADVISORY_LOCK_GRACE;
 use self::grant::{Grant, Removals, Stored};
+pub use self::void::ADVISORY_LOCK_GRACE;
 use crate::config::LOCK_OWNER_TICK;
 use crate::locks::{Locks, Wanted};
 use crate::{KvClient, errors, runtime};
+
+/// The most grants that a session moves into a new epoch concurrently.
+const MOVED_AT_ONCE: usize = 32;
 
 #[derive(Debug, Clone)]
 struct Held {
@@ -88,8 +94,11 @@ impl SessionLocks {
             };
             // The holder has lost its row lock, and gets it back once this session has let go.
             self.queue.release_keys(std::slice::from_ref(key));
-            if let Some(held) = self.held.lock().get(key) {
-                self.queue.assume_held(key, held.strength);
+            let weaker = self.held.lock().get(key).map(|held| held.strength);
+            if let Some(weaker) = weaker {
+                // At once, or two sessions that both want the stronger mode never see the deadlock.
+                self.queue.assume_held(key, weaker);
+                self.queue.retake(&wanted.who).await;
             }
             let is_late = wanted.timeout.is_some_and(|limit| waited() >= limit);
             if wanted.wait != LockWait::Block || is_late {
@@ -108,6 +117,9 @@ impl SessionLocks {
         }
         // Before the epoch is read, so that the switch waits for a lock that is not stored.
         let unswitched = self.kv.unswitched_locks.token();
+        if !self.has_old_holders() {
+            self.kv.epochs().lost(NodeEpoch::NONE).await;
+        }
         let epoch = self.kv.valid_epoch().await?;
         let before = self.held.lock().get(key).cloned();
         let mut held = before.unwrap_or_else(|| Held {
@@ -118,7 +130,7 @@ impl SessionLocks {
         });
         held.strength = held.strength.max(wanted.strength);
         if !epoch.is_none() {
-            match held.grant.store((epoch, held.strength), &wanted.who).await? {
+            match held.grant.store(epoch, held.strength, &wanted.who).await? {
                 Stored::Done => held.epoch = epoch,
                 Stored::Busy(holder) => return Ok(Some(holder)),
                 Stored::Lost => return Err(errors::retryable("an advisory lock was lost")),
@@ -183,13 +195,17 @@ impl SessionLocks {
         let is_old = self.has_old_holders() && self.queue.is_granted(key);
         let held = self.held.lock();
         let stored = held.get(key).filter(|held| !held.epoch.is_none());
-        let old = (is_old || stored.is_none()).then(|| self.queue.held_throughout(key, mark));
+        let is_old = is_old || stored.is_none_or(|held| held.unswitched.is_some());
+        let old = is_old.then(|| self.queue.held_throughout(key, mark));
         let stored = stored.filter(|_| !Bug::AdvisoryRowUnchecked.is_injected());
         stored.map(|held| held.grant.check()).into_iter().chain(old)
     }
 
     /// Whether another session may have one of the locks (rule W8).
     pub fn is_in_doubt(&self) -> bool {
+        if self.forfeited().is_some() {
+            return true;
+        }
         let all = self.held.lock();
         let current = self.kv.epochs().current().unwrap_or_default();
         if current.is_none() || self.settled_in.load(Ordering::Relaxed) != current.number {
@@ -201,6 +217,15 @@ impl SessionLocks {
         self.is_old_lock_in_doubt()
     }
 
+    /// A lock from before epochs that the cluster has stopped waiting for (rule W9).
+    fn forfeited(&self) -> Option<Bytes> {
+        if self.kv.unswitched_locks.is_empty() || self.has_old_holders() {
+            return None;
+        }
+        let all = self.held.lock();
+        all.iter().find(|(_, held)| held.unswitched.is_some()).map(|(key, _)| key.clone())
+    }
+
     fn is_old_lock_in_doubt(&self) -> bool {
         self.has_old_holders()
             && self.queue.safe_until().is_some_and(|end| self.kv.clock().monotonic() >= end)
@@ -209,7 +234,8 @@ impl SessionLocks {
     /// Moves the grants into the present epoch, and renews their row locks. Returns a lock that
     /// another session may have had in the meantime, and gives it up.
     pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
-        let lost = match self.move_grants(who).await {
+        let epoch = self.kv.valid_epoch().await.ok()?;
+        let lost = match self.move_grants(epoch, who).await.or_else(|| self.forfeited()) {
             None if self.has_old_holders() => self.confirm_old_locks(who).await,
             None => {
                 self.queue.retake(who).await;
@@ -220,24 +246,35 @@ impl SessionLocks {
         lost.inspect(|key| self.release_keys(std::slice::from_ref(key)))
     }
 
-    async fn move_grants(&self, who: &pb::LockOwner) -> Option<Bytes> {
-        let epoch = self.kv.valid_epoch().await.ok()?;
-        let is_stale = |(_, held): &(&Bytes, &Held)| held.epoch < epoch;
-        let cloned = |(key, held): (&Bytes, &Held)| (key.clone(), held.clone());
-        let stale = Vec::from_iter(self.held.lock().iter().filter(is_stale).map(cloned));
-        for (key, moved) in stale {
-            let stored = moved.grant.store((epoch, moved.strength), who).await;
-            let mut all = self.held.lock();
-            let held = all.get_mut(&key).filter(|held| Arc::ptr_eq(&held.grant, &moved.grant));
-            match (held, stored) {
-                (Some(held), Ok(Stored::Done)) => {
-                    held.epoch = held.epoch.max(epoch);
-                    self.settled_in.fetch_min(epoch.number, Ordering::Relaxed);
-                }
-                (Some(_), Ok(Stored::Busy(_) | Stored::Lost)) => return Some(key),
-                (None, _) | (_, Err(_)) => {}
+    /// Returns a lock that is lost.
+    async fn move_grants(&self, epoch: NodeEpoch, who: &pb::LockOwner) -> Option<Bytes> {
+        let stale = {
+            let all = self.held.lock();
+            let stale = all.iter().filter(|(_, held)| held.epoch < epoch);
+            Vec::from_iter(stale.map(|(key, _)| key.clone()))
+        };
+        for keys in stale.chunks(MOVED_AT_ONCE) {
+            let moves = Vec::from_iter(keys.iter().map(|key| self.move_grant(key, epoch, who)));
+            if let Some(lost) = join_all(moves).await.into_iter().flatten().next() {
+                return Some(lost);
             }
         }
+        None
+    }
+
+    async fn move_grant(
+        &self,
+        key: &Bytes,
+        epoch: NodeEpoch,
+        who: &pb::LockOwner,
+    ) -> Option<Bytes> {
+        let moved = self.held.lock().get(key).cloned()?;
+        let stored = moved.grant.store(epoch, moved.strength, who).await.ok()?;
+        let mut all = self.held.lock();
+        let held = all.get_mut(key).filter(|held| Arc::ptr_eq(&held.grant, &moved.grant))?;
+        let Stored::Done = stored else { return Some(key.clone()) };
+        held.epoch = held.epoch.max(epoch);
+        self.settled_in.fetch_min(epoch.number, Ordering::Relaxed);
         None
     }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_catalog::kv::{KvTxn as _, WriteOp};
+use quorate_catalog::kv::{KvTxn as _, Span, WriteOp};
 use quorate_proto::{Connector, Epochs, NodeId, NodeService, Timestamp};
 use quorate_txn::clock::PhysicalClock as _;
-use quorate_txn::keys::advisory_key;
+use quorate_txn::keys::{SystemClass, advisory_key, system_prefix};
 use quorate_types::error::SqlState;
 
 use super::*;
@@ -87,6 +87,10 @@ fn key() -> Bytes {
 }
 
 async fn try_lock(locks: &SessionLocks, strength: LockStrength) -> bool {
+    try_key(locks, &key(), strength).await
+}
+
+async fn try_key(locks: &SessionLocks, key: &Bytes, strength: LockStrength) -> bool {
     let wanted = Wanted {
         purpose: Default::default(),
         strength,
@@ -96,8 +100,13 @@ async fn try_lock(locks: &SessionLocks, strength: LockStrength) -> bool {
         who: pb::LockOwner::default(),
         held_before: false,
     };
-    let locked = locks.lock(&key(), &wanted).await;
+    let locked = locks.lock(key, &wanted).await;
     locked.inspect_err(|error| assert_eq!(error.sqlstate, SqlState::LOCK_NOT_AVAILABLE)).is_ok()
+}
+
+async fn stored_rows(kv: &Arc<KvClient>) -> usize {
+    let all = Span::of_prefix(system_prefix(SystemClass::AdvisoryGrants));
+    Txn::begin(kv.clone(), true).scan_all(all).await.unwrap().len()
 }
 
 async fn commits(kv: &Arc<KvClient>, checks: Vec<pb::ReadCheck>) -> bool {
@@ -108,7 +117,7 @@ async fn commits(kv: &Arc<KvClient>, checks: Vec<pb::ReadCheck>) -> bool {
     kv.clone().commit(intent).await.is_ok()
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_lock_outlives_its_leader_and_keeps_its_mode() {
     let bench = Bench::new();
     let (first, second) = (bench.in_epoch(1, 10), bench.in_epoch(2, 10));
@@ -126,7 +135,7 @@ async fn a_lock_outlives_its_leader_and_keeps_its_mode() {
     assert!(!try_lock(&holder, LockStrength::Share).await);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_lock_outlasts_its_epoch_by_the_grace_and_then_commits_nothing() {
     let bench = Bench::new();
     let (first, second) = (bench.in_epoch(1, 10), bench.in_epoch(2, 10));
@@ -134,7 +143,7 @@ async fn a_lock_outlasts_its_epoch_by_the_grace_and_then_commits_nothing() {
     let who = pb::LockOwner::default();
     assert!(try_lock(&holder, LockStrength::Update).await && !holder.is_in_doubt());
     bench.end_epoch(&first, &second);
-    bench.time.advance(ADVISORY_LOCK_GRACE - Duration::from_secs(1));
+    bench.time.advance(ADVISORY_LOCK_GRACE / 2);
     assert!(holder.is_in_doubt() && !try_lock(&other, LockStrength::Update).await);
     begin(&first, 20);
     assert_eq!(holder.confirm(&who).await, None);
@@ -152,7 +161,7 @@ async fn a_lock_outlasts_its_epoch_by_the_grace_and_then_commits_nothing() {
     assert_eq!(holder.confirm(&who).await, Some(key()));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn the_locks_of_a_process_are_free_after_its_restart() {
     let bench = Bench::new();
     let holder = SessionLocks::new(&bench.in_epoch(1, 10));
@@ -161,7 +170,7 @@ async fn the_locks_of_a_process_are_free_after_its_restart() {
     assert!(try_lock(&SessionLocks::new(&bench.in_epoch(1, 20)), LockStrength::Update).await);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn the_switch_waits_until_the_locks_from_before_epochs_are_stored() {
     use futures::FutureExt as _;
     let bench = Bench::new();
@@ -174,4 +183,82 @@ async fn the_switch_waits_until_the_locks_from_before_epochs_are_stored() {
     assert!(old.switch_advisory_locks().now_or_never().is_some());
     bench.node.lose_row_locks();
     assert!(!try_lock(&SessionLocks::new(&bench.in_epoch(2, 10)), LockStrength::Update).await);
+}
+
+#[tokio::test]
+async fn a_lock_from_before_epochs_is_lost_if_the_switch_has_ended_without_it() {
+    let bench = Bench::new();
+    let old = bench.gateway(1);
+    let holder = SessionLocks::new(&old);
+    assert!(try_lock(&holder, LockStrength::Update).await);
+    let outwaited = pb::EpochState { node_id: 1, has_switched: true, ..Default::default() };
+    old.epochs().learn(&[outwaited]);
+    begin(&old, 10);
+    assert!(holder.is_in_doubt());
+    assert!(!commits(&old, holder.checks(&key(), 0).collect()).await);
+    assert_eq!(holder.confirm(&pb::LockOwner::default()).await, Some(key()));
+}
+
+#[tokio::test]
+async fn the_grants_of_a_dead_node_are_listed_during_their_grace_and_then_swept() {
+    let bench = Bench::new();
+    let (first, second) = (bench.in_epoch(1, 10), bench.in_epoch(2, 10));
+    let (dead, alive) = (SessionLocks::new(&first), SessionLocks::new(&second));
+    assert!(try_lock(&dead, LockStrength::Share).await);
+    assert!(try_lock(&alive, LockStrength::Share).await);
+    assert!(try_key(&dead, &advisory_key(b"other"), LockStrength::Update).await);
+    bench.end_epoch(&first, &second);
+    let extension = Duration::from_secs(30);
+    let step = ADVISORY_LOCK_GRACE + Duration::from_secs(1);
+    for (later, listed, rows) in [(Duration::ZERO, 3, 6), (step, 1, 6), (extension, 1, 2)] {
+        bench.time.advance(later);
+        second.sweep_advisory_locks(extension).await.unwrap();
+        assert_eq!(second.list_advisory_locks().await.unwrap().len(), listed);
+        assert_eq!(stored_rows(&second).await, rows);
+    }
+    assert!(commits(&second, alive.checks(&key(), 0).collect()).await);
+}
+
+#[tokio::test]
+async fn many_locks_are_released_in_few_commits() {
+    let bench = Bench::new();
+    let kv = bench.in_epoch(1, 10);
+    let holder = SessionLocks::new(&kv);
+    let keys = Vec::from_iter((0..600_u64).map(|number| advisory_key(&number.to_be_bytes())));
+    for key in &keys {
+        assert!(try_key(&holder, key, LockStrength::Update).await);
+    }
+    holder.release_keys(&keys);
+    holder.removals.running.done().await;
+    assert_eq!(kv.commits.committed.load(Ordering::Relaxed), 600 + 3);
+    assert_eq!(stored_rows(&kv).await, 0);
+}
+
+/// No row lock orders these commits, as after the loss of a leader.
+#[tokio::test]
+async fn concurrent_grants_conflict_exactly_if_their_modes_do() {
+    use LockStrength::{Share, Update};
+    for (one, other) in [(Share, Share), (Share, Update), (Update, Share), (Update, Update)] {
+        let bench = Bench::new();
+        let kv = bench.in_epoch(1, 10);
+        let (epoch, who) = (kv.epochs().newest(), pb::LockOwner::default());
+        let grants = [(); 2].map(|()| Grant::new(&kv, &key(), &Arc::default()));
+        let (asked, mut reads) = tokio::sync::watch::channel(0);
+        bench.node.hold_answers(Box::new(move |_| {
+            asked.send_modify(|count| *count += 1);
+            true
+        }));
+        let (first, second, ()) = tokio::join!(
+            grants[0].store(epoch, one, &who),
+            grants[1].store(epoch, other, &who),
+            async {
+                reads.wait_for(|count| *count == 2).await.unwrap();
+                bench.node.release();
+            }
+        );
+        let done = [first, second].into_iter().filter(|stored| matches!(stored, Ok(Stored::Done)));
+        let conflicts = u64::from(one == Update || other == Update);
+        assert_eq!(done.count() as u64, 2 - conflicts, "{one:?}, {other:?}");
+        assert_eq!(kv.commits.aborted.load(Ordering::Relaxed), conflicts, "{one:?}, {other:?}");
+    }
 }

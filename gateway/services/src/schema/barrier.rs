@@ -6,7 +6,7 @@
 //!    epoch that begins later reads a catalog that has the change.
 //! 2. The holder of each live epoch is asked to adopt the newer catalog, and to answer when no
 //!    older transaction can commit. That is repeated until it answers, or the epoch has ended. The
-//! nodes of the previous list are asked while the new one is read.
+//!    nodes of the previous list are asked while the new one is read.
 //! 3. The epochs that have ended are fenced (`floors`), once for the whole cluster.
 //!
 //! A gateway from before epochs is asked once, and else fenced off by time (`before_epochs`).

@@ -129,3 +129,32 @@ async fn row_locks_go_with_a_split_and_a_merge() {
     tokio::select! { () = work => {}, () = keep_alive => {} }
     cluster.stop().await;
 }
+
+/// Rule W9. Node 9 has died before its first epoch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_switch_of_advisory_locks_ends_without_an_absent_member() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.serving(META_RANGE).await;
+    let epochs = node.epochs();
+    until("it has switched", || async { (!epochs.has_old_holders()).then_some(()) }).await;
+    let meta = node.ranges.replica(META_RANGE).expect("it leads");
+    let state = Some(pb::EpochState { node_id: 9, ..Default::default() });
+    let absent = pb::command::Body::Epoch(pb::EpochCommand { state, previous: 0 });
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    meta.replicate_own(absent, deadline).await.expect("it is stored");
+    until("it is known", || async { epochs.has_old_holders().then_some(()) }).await;
+    let lock = quorate_txn::keys::advisory_key(b"lock");
+    cluster.lock(1, &lock).await.expect("a lock needs no epoch yet");
+
+    node.outwait_absent_members(Duration::ZERO).await;
+    let request = pb::LockRequest {
+        owner: Some(pb::LockOwner { id: TxnId(1).to_bytes(), ..Default::default() }),
+        keys: vec![lock],
+        ..Default::default()
+    };
+    let range = node.ranges.replica(FIRST_DB_RANGE).expect("it leads");
+    let refused = range.lock(None, &request, deadline).await.expect_err("it names no epoch");
+    assert_eq!(refused.message, "an advisory lock needs a liveness epoch");
+    drop((meta, range, node));
+    cluster.stop().await;
+}

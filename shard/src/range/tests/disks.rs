@@ -55,6 +55,8 @@ async fn a_full_disk_refuses_rows_and_admits_what_can_free_it() {
         let (row, delete) = (put("e", bench.now()), deletes(&bench, &["a"]));
         let of_catalog = pb::Write { key: system_key(SystemClass::Catalog, b"t"), ..row.clone() };
         let sent = pb::Write { key: system_key(SystemClass::Notifications, b"n"), ..row.clone() };
+        let lock = pb::Write { key: system_key(SystemClass::AdvisoryGrants, b"l"), ..row.clone() };
+        assert_eq!(is_admitted(&mut bench, 8, vec![lock]).await, admits_deletes);
         assert_eq!(is_admitted(&mut bench, 9, vec![sent]).await, admits_deletes);
         assert!(!is_admitted(&mut bench, 10, vec![row]).await);
         assert_eq!(is_admitted(&mut bench, 11, delete).await, admits_deletes);

@@ -1,12 +1,16 @@
-//! Ends a new leader's wait for the holders of advisory locks early, once every gateway has
-//! reported its locks and they are held here (rule W9). Only locks from before epochs need that.
+//! What a node does for the advisory locks from before epochs (rule W9). It ends a new leader's
+//! wait for their holders once every gateway has reported its locks and they are held here, and
+//! it ends the switch without the members that stay away.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join, try_join_all};
+use quorate_proto::pb::epoch_request::Step;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::{NodeId, RangeId, pb};
+use quorate_txn::before_epochs::ADVISORY_LOCK_TTL;
 use quorate_txn::keys::{KeySpan, SystemClass, system_prefix};
 use tokio::time::Instant;
 
@@ -18,7 +22,43 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
-    pub(super) async fn end_graces_on(&self) {
+    /// Never returns.
+    pub(super) async fn keep_old_locks(&self) {
+        join(self.end_graces_on(), self.outwait_absent_members(ADVISORY_LOCK_TTL)).await;
+    }
+
+    /// A node that this leader reaches learns of epochs, and then renews no lock while it has none.
+    /// So the locks of one that has had none for so long have expired.
+    pub(super) async fn outwait_absent_members(&self, limit: Duration) {
+        let mut absent_since = BTreeMap::new();
+        while self.epochs().has_old_holders() {
+            tokio::time::sleep(ANSWER_TIMEOUT).await;
+            let mut absent = self.epochs().states();
+            absent.retain(|row| !row.has_switched && row.live().is_none());
+            if absent.is_empty() || !self.leads_advisory_locks() {
+                absent_since.clear();
+                continue;
+            }
+            let now = self.ranges.clock.monotonic();
+            for pb::EpochState { node_id, begun, .. } in absent {
+                if now >= *absent_since.entry((node_id, begun)).or_insert(now) + limit {
+                    let request = pb::EpochRequest { node_id, step: Some(Step::Switched(true)) };
+                    let deadline = Instant::now() + ANSWER_TIMEOUT;
+                    // The next look repeats it.
+                    let _ = self.at_meta(Ask::Epoch(request), false, deadline).await;
+                }
+            }
+        }
+    }
+
+    fn leads_advisory_locks(&self) -> bool {
+        let keys = advisory_keys();
+        self.led().iter().map(|replica| replica.descriptor()).any(|range| {
+            range.start <= keys.start && (range.end.is_empty() || range.end >= keys.end)
+        })
+    }
+
+    async fn end_graces_on(&self) {
         loop {
             self.ranges.grace_began.notified().await;
             while self.try_to_end_graces().await {
