@@ -155,6 +155,7 @@ impl Node {
             Some(service) => tokio::time::timeout(PING_TIMEOUT, service.call(call)).await.ok(),
             None => None,
         };
+        let may_be_late = reply.is_none() && self.raft.hears(node) || self.raft.is_any_node_busy();
         let reply = reply.and_then(Result::ok);
         let reply = reply.filter(|reply| reply.absence(&self.identity.cluster_id).is_none());
         let missed = reply.as_ref().map(missed_in);
@@ -162,7 +163,6 @@ impl Node {
         // Rule T3: calls treat a node with a wrong clock as silent.
         let is_off = answer.as_ref().is_some_and(|(seen, _)| seen.refused)
             && clock.standing() == Standing::Agrees;
-        let may_be_late = self.raft.is_any_node_busy();
         match missed.filter(|_| !is_off) {
             Some(missed) => self.connector.reach.write().note_answer(node, missed),
             None => self.connector.reach.write().note_miss(node, may_be_late),

@@ -16,29 +16,16 @@ use super::config::{
 };
 use super::group::Group;
 use super::handle::NodeShared;
+use super::loyalty::Binding;
 use super::worker::Worker;
 
-/// The leader that a follower is bound to.
-#[derive(Debug, Clone, Copy)]
-struct Binding {
-    node: NodeId,
-    peer: u64,
-    term: u64,
-    /// The support number of the leader's node.
-    support: u64,
-}
-
-/// What a replica's answers have promised.
-///
-/// # Invariants
-/// * A binding ends only by a release, by a later leader, or after its support number has changed.
-#[derive(Debug, Default)]
-pub(crate) struct Loyalty {
-    binding: Option<Binding>,
-    /// Until then, a lease may rest on an answer from before the range had epochs.
-    pub unbound_until: Duration,
-    /// When the leader last sent something, or was asked whether it still leads.
-    pub checked_at: Duration,
+impl NodeShared {
+    /// Whether a lease may still rest on the previous incarnation, as its leader or as a supporter.
+    /// That may be a process that still runs (rule N2). Peers ignore it only once they have
+    /// admitted this one, so the wait runs from there.
+    fn is_starting(&self, now: Duration) -> bool {
+        now < self.admitted_at.get() + LEADER_WAIT && !Bug::PromisesForgotten.is_injected()
+    }
 }
 
 impl Group {
@@ -84,13 +71,11 @@ impl Group {
     /// Whether a promise that no binding records may still be trusted. The previous incarnation
     /// may have made one, unless the range has never had a leader.
     pub fn may_have_promised(&self, node: &NodeShared, now: Duration) -> bool {
-        let folder_format = node.folder_format.load(std::sync::atomic::Ordering::SeqCst);
         now < self.loyalty.unbound_until
-            || (self.has_epochs() || Feature::Epochs.is_in(folder_format))
+            || (self.has_epochs() || node.folder_has_epochs())
                 && self.term() > INITIAL_TERM
-                && node.rounds.lock().is_starting(now)
+                && node.is_starting(now)
                 && !(self.voter_count() == 1 && self.raw.raft.promotable())
-                && !Bug::PromisesForgotten.is_injected()
     }
 
     /// The number of voters; 0 while the replica has no state.
@@ -175,28 +160,29 @@ impl Group {
                     return true;
                 }
                 self.release(message.from, before, rng);
-                let was_bound = self.is_bound();
                 if self.may_have_promised(node, now) || !self.unbind(node) {
                     self.ask_leader(now);
                     return false;
                 }
-                self.give_way(message, was_bound);
+                self.give_way(message);
             }
             _ => {}
         }
         true
     }
 
-    /// A replica that has just become free lets the candidate go first. If that lacks entries, and
-    /// nobody else can win, the replica does not wait for its turn.
-    fn give_way(&mut self, request: &Message, was_bound: bool) {
+    /// A replica without a leader lets the candidate go first. If that lacks entries, and nobody
+    /// else can win, the replica does not wait for its turn.
+    fn give_way(&mut self, request: &Message) {
         let raft = &self.raw.raft;
-        let may_win = raft.raft_log.is_up_to_date(request.index, request.log_term);
-        let waits = self.has_epochs() && raft.state == StateRole::Follower && raft.leader_id == 0;
-        if waits && !may_win && self.voter_count() == 3 {
+        if !self.has_epochs() || raft.state != StateRole::Follower || raft.leader_id != 0 {
+            return;
+        }
+        if raft.raft_log.is_up_to_date(request.index, request.log_term) {
+            let elapsed = u32::try_from(raft.election_elapsed).unwrap_or(0);
+            self.election_ticks = self.election_ticks.max(elapsed + SUCCESSOR_TICKS);
+        } else if self.voter_count() == 3 {
             self.election_ticks = 0;
-        } else if was_bound {
-            self.election_ticks = self.election_ticks.max(ELECTION_TICKS + SUCCESSOR_TICKS);
         }
     }
 
@@ -247,17 +233,18 @@ impl Worker {
     }
 
     /// Answers a follower's question. The receiver has led that term, so if it does not lead it
-    /// now, it never will again.
+    /// now, it never will again. Another process of its node might, until this one is admitted.
     pub(super) fn on_question(&mut self, envelope: &pb::RaftMessage, now: Duration) {
         let (range, term) = (RangeId(envelope.range_id), envelope.released_term);
         let from = envelope.from.unwrap_or_default();
+        let takes_part = self.groups.get(&range).is_none_or(|group| group.shared.takes_part());
         let lead = self.groups.get_mut(&range).and_then(|group| group.lead.as_mut());
         if let Some(lead) = lead.filter(|lead| lead.term == term) {
             if lead.followers.support_of(from.peer_id) != Some(envelope.support) {
                 lead.followers.remind(from.peer_id);
                 self.wake(range, now);
             }
-        } else if !self.node.rounds.lock().is_starting(now) {
+        } else if takes_part && !self.node.is_starting(now) {
             let release = pb::RaftMessage {
                 range_id: range.0,
                 to: envelope.from,

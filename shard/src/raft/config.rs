@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_proto::RangeId;
 use quorate_proto::client::MESSAGE_BYTES_MAX;
 /// How long a lease runs from the sending of the round that a majority answered (rule L1).
 pub use quorate_txn::config::LEASE;
@@ -15,6 +16,7 @@ pub use quorate_txn::config::RAFT_HEARTBEAT_TICKS as HEARTBEAT_TICKS;
 /// One step of Raft's logical clock. A worker never makes two steps less than this apart, however
 /// late it is: steps that were missed are skipped (a follower must not count faster than time).
 pub use quorate_txn::config::RAFT_TICK as TICK;
+use quorate_txn::injected_bugs::Bug;
 
 /// A follower campaigns after `ELECTION_TICKS ..= ELECTION_TICKS_MAX` silent ticks, drawn anew each
 /// time.
@@ -29,15 +31,16 @@ const _: () = assert!(
     LEADER_WAIT.as_millis() * 9 >= LEASE.as_millis() * 10,
     "a new leader waits one lease out on a clock that may run 10 % fast (rule L2)"
 );
-const _: () = assert!(HEARTBEAT_TICKS > 1, "quiet leases are renewed between two heartbeats");
-const _: () = assert!(HEARTBEAT_TICKS * 3 < ELECTION_TICKS, "two lost heartbeats are no election");
 
-/// A worker counts as busy when its pass has taken this long, or its tick is this late (rule L9).
-pub const BUSY_AFTER: Duration = Duration::from_millis(150);
-/// A node counts as busy for so many ticks after it has said so.
-pub const BUSY_NOTICE_TICKS: u32 = ELECTION_TICKS;
-/// The longest pass that counts as busy, and the longest wait for a busy leader.
+/// How long a lease runs from its start.
+pub fn lease_length() -> Duration {
+    if Bug::LeaseTooLong.is_injected() { 5 * LEASE } else { LEASE }
+}
+
+/// The longest pass that work can explain (rule L9).
 pub const BUSY_MAX: Duration = Duration::from_secs(10);
+/// The same in ticks: the longest wait for a node that is only busy.
+pub const BUSY_TICKS_MAX: u32 = (BUSY_MAX.as_millis() / TICK.as_millis()) as u32;
 /// A worker hangs when its pass has taken this much longer than its work explains.
 pub const HUNG_AFTER: Duration = TICK.saturating_mul(ELECTION_TICKS);
 /// An append of this size is not repeated while it may be on its way.
@@ -57,7 +60,7 @@ pub const ORPHANS_PER_TICK: usize = 25;
 pub const QUESTIONS_PER_LOOK: usize = 8;
 /// The followers of a silent leader campaign so many ticks after each other.
 pub const SUCCESSOR_TICKS: u32 = 2;
-/// A group may go quiet without a member whose node has sent nothing for this long.
+/// A node that has sent nothing for this long lags (rule N10), and no log keeps entries for it.
 pub const MEMBER_ABSENT_AFTER: Duration = Duration::from_secs(3);
 /// A group counts as recently active for so long after it has gone quiet.
 pub const ACTIVE_FOR: Duration = Duration::from_secs(15);
@@ -65,6 +68,11 @@ pub const ACTIVE_FOR: Duration = Duration::from_secs(15);
 pub const BUCKETS: usize = 16;
 /// The most workers of a node, unless configured.
 const WORKERS_MAX: usize = 2;
+
+/// The bucket of a range.
+pub fn bucket_of(range: RangeId) -> usize {
+    usize::try_from(range.0 % BUCKETS as u64).unwrap_or(0)
+}
 
 /// Workers of a node unless configured. Each syncs the log and sends frames by itself, so a small
 /// machine does less work with one.

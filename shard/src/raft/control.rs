@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::apply::own_replica;
 use super::config::*;
 use super::group::{Group, Transfer, answer, conf_state_from, draw_election_ticks};
-use super::handle::Answer;
+use super::handle::{Answer, NodeShared};
 use super::machine::{ChangeError, GroupStatus, Handover, ReplicaChange, RoleEvent};
 use super::shared::RaftMetrics;
 use super::storage::{GroupLog, begin_log};
@@ -33,11 +33,12 @@ impl Group {
 
     /// The lease is given up before the target becomes leader. If the target is down, the range is
     /// unavailable until another election. So the target must have responded recently, and not been
-    /// unreachable since.
+    /// unreachable since. A node that hangs still answers rounds, but is silent.
     fn may_transfer(
         &self,
         to: NodeId,
         lost_at: Option<Duration>,
+        node: &NodeShared,
         now: Duration,
     ) -> Result<u64, ChangeError> {
         let not_now = |why: &str| Err(ChangeError::NotNow(String::from(why)));
@@ -61,7 +62,9 @@ impl Group {
             return not_now("a membership change is under way");
         }
         let answered = self.answered_at(target.peer_id);
-        if answered.is_none_or(|at| at + LEASE <= now || Some(at) <= lost_at) {
+        if answered.is_none_or(|at| at + LEASE <= now || Some(at) <= lost_at)
+            || node.rounds.lock().is_silent(to)
+        {
             return not_now("the other replica has not answered lately");
         }
         let progress = self.raw.raft.prs().get(target.peer_id);
@@ -83,7 +86,7 @@ impl Group {
             last_index: self.last_index(),
             last_term: self.raw.raft.raft_log.last_term(),
             first_index: self.raw.store().truncated().index + 1,
-            quiet: self.quiet.is_some(),
+            quiet: self.is_quiet,
             progress,
             lagging,
         }
@@ -99,11 +102,11 @@ impl Worker {
         now: Duration,
     ) {
         self.wake(range, now);
-        let lost_at = self.pairs.get(&to).and_then(|pair| pair.lost_at);
+        let lost_at = self.contacts.of(to).lost_at;
         let Some(group) = self.groups.get_mut(&range) else {
             return answer(answer_to, Err(ChangeError::NotLeader { leader: None }));
         };
-        let target = match group.may_transfer(to, lost_at, now) {
+        let target = match group.may_transfer(to, lost_at, &self.node, now) {
             Ok(target) => target,
             Err(why) => return answer(answer_to, Err(why)),
         };
@@ -163,8 +166,6 @@ impl Worker {
             if known || overlap.is_some() {
                 return answer(answer_to, invalid("there is a range already"));
             }
-            // Others may have been quicker, as with a split.
-            self.groups.remove(&range);
             bounds.set(range, &descriptor.start, &descriptor.end);
         }
         state.applied_index = INITIAL_INDEX;
@@ -193,13 +194,8 @@ impl Worker {
         campaign: bool,
     ) {
         let range = RangeId(state.descriptor.as_ref().map_or(0, |d| d.range_id));
-        if let Some(group) = self.groups.get(&range) {
-            if group.initialised() {
-                return;
-            }
-            // A leader elsewhere was quicker than the split here: the vote that this replica may
-            // have given is in its hard state and is kept.
-            self.groups.remove(&range);
+        if self.groups.get(&range).is_some_and(Group::initialised) {
+            return;
         }
         let first_ticks = draw_election_ticks(&mut self.rng);
         if let Err(why) = self.start_group(state, first_ticks) {
@@ -236,7 +232,12 @@ impl Worker {
             begin_log(&*log, range).map_err(|e| e.to_string())?;
         }
         let log = GroupLog::open(log, range, &state)?;
-        let group = Group::open(&self.node, log, peer, state, first_ticks)?;
+        let mut group = Group::open(&self.node, log, peer, state, first_ticks)?;
+        // A leader elsewhere may have been quicker than the split here. The vote that the empty
+        // replica has given is in its hard state, and what its answers have promised holds too.
+        if let Some(empty) = self.groups.remove(&range) {
+            group.loyalty = empty.loyalty;
+        }
         // The rejoin loop checks the replicas that are in the list after it clears the flag.
         group.shared.wait_outside();
         self.node.groups.write().insert(range, group.shared.clone());

@@ -17,16 +17,15 @@ use rand::rngs::StdRng;
 use tokio::sync::oneshot;
 
 use super::appends::LargeAppends;
-use super::bindings::Loyalty;
+use super::before_epochs::lease::Heartbeats;
 use super::config::*;
 use super::deferred::Deferred;
+use super::followers::Followers;
 use super::handle::{Answer, NodeShared};
-use super::lease::LeaseRounds;
+use super::loyalty::Loyalty;
 use super::machine::{Handover, LeaseState, RangeMachine, ReplicaChange, RoleEvent};
-use super::quiet::CohortKey;
 use super::shared::{GroupShared, RaftMetrics};
 use super::storage::GroupLog;
-use super::supporters::Followers;
 use crate::transport::SnapshotFile;
 
 /// Raft must never start an election by itself: its own timeout comes from a generator that no
@@ -57,19 +56,6 @@ pub(crate) struct Transfer {
     pub answer: Option<Answer<()>>,
 }
 
-/// A quiet group. Before epochs, this is its entry in the sets of its pairs.
-#[derive(Default)]
-pub(crate) struct Quiet {
-    /// When the group went quiet, or as a follower last answered its leader's own heartbeat.
-    pub since: Duration,
-    pub term: u64,
-    pub last_index: u64,
-    pub led: bool,
-    pub nodes: Vec<NodeId>,
-    /// The cohort of a group that is led here.
-    pub cohort: Option<CohortKey>,
-}
-
 /// A received snapshot that Raft has taken but the driver has not installed.
 pub(crate) struct Arrived {
     pub index: u64,
@@ -91,15 +77,14 @@ pub(crate) struct Group {
     pub machine: Option<Box<dyn RangeMachine>>,
     pub shared: Arc<GroupShared>,
     pub lead: Option<Lead>,
-    pub rounds: LeaseRounds,
+    pub heartbeats: Heartbeats,
     pub loyalty: Loyalty,
     /// Releases and questions, which leave in the next round of the worker.
     pub notices: Vec<(NodeId, pb::RaftMessage)>,
     pub handover: Option<(u64, Handover)>,
     pub change: Option<(u64, Answer<pb::RangeDescriptor>)>,
-    pub quiet: Option<Quiet>,
-    /// The next heartbeats announce to the members that the group is quiet.
-    pub quiet_announced: bool,
+    /// The group gets no ticks (rule L6).
+    pub is_quiet: bool,
     pub idle_ticks: u32,
     pub arrived: Option<Arrived>,
     /// Committed entries that are held back: from the first that waits for keys of another range
@@ -123,31 +108,6 @@ pub(crate) struct Group {
     pub election_ticks: u32,
     term_seen: (u64, u64),
     committed_at_start: u64,
-}
-
-/// What one heartbeat of ours carries beside Raft's own fields.
-pub(crate) struct HeartbeatNote {
-    pub round: u64,
-    pub quiet_at: Option<u64>,
-}
-
-impl HeartbeatNote {
-    pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = self.round.to_be_bytes().to_vec();
-        if let Some(index) = self.quiet_at {
-            bytes.extend(index.to_be_bytes());
-        }
-        bytes
-    }
-
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let round = u64::from_be_bytes(bytes.get(..8)?.try_into().ok()?);
-        let quiet_at = match bytes.get(8..) {
-            Some([]) | None => None,
-            Some(rest) => Some(u64::from_be_bytes(rest.try_into().ok()?)),
-        };
-        Some(Self { round, quiet_at })
-    }
 }
 
 pub(crate) fn raft_config(peer: PeerId, applied: u64) -> Config {
@@ -218,13 +178,12 @@ impl Group {
             machine,
             shared,
             lead: None,
-            rounds: LeaseRounds::default(),
+            heartbeats: Heartbeats::default(),
             loyalty: Loyalty::default(),
             notices: Vec::new(),
             handover: None,
             change: None,
-            quiet: None,
-            quiet_announced: false,
+            is_quiet: false,
             idle_ticks: 0,
             arrived: None,
             held: Vec::new(),
@@ -339,16 +298,6 @@ impl Group {
         known.map(|r| NodeId(r.node_id)).or_else(|| self.learned.get(&peer).copied())
     }
 
-    /// The nodes of all members but this one, sorted.
-    pub fn other_nodes(&self) -> Vec<NodeId> {
-        let replicas = self.state.descriptor.iter().flat_map(|d| &d.replicas);
-        let others = replicas.into_iter().filter(|replica| replica.peer_id != self.peer.0);
-        let mut nodes: Vec<_> = others.map(|replica| NodeId(replica.node_id)).collect();
-        nodes.sort_unstable();
-        nodes.dedup();
-        nodes
-    }
-
     pub fn leader_node(&self) -> Option<NodeId> {
         match self.raw.raft.leader_id {
             0 => None,
@@ -366,12 +315,6 @@ impl Group {
     pub fn lease_end(&self, now: Duration) -> Duration {
         let by_bindings = self.lead.as_ref().map(|lead| lead.followers.lease_end());
         self.lease_end_by_heartbeats(now).max(by_bindings.unwrap_or_default())
-    }
-
-    /// Only followers whose ranges have no epochs yet answer the rounds of heartbeats.
-    fn lease_end_by_heartbeats(&self, now: Duration) -> Duration {
-        let [incoming, outgoing] = self.voters();
-        self.rounds.end(self.peer.0, [&incoming, &outgoing], now).unwrap_or_default()
     }
 
     /// Shows request tasks the current role and lease.
@@ -415,7 +358,7 @@ impl Group {
         if leads && self.lead.is_none() {
             RaftMetrics::inc(&node.metrics.elections_won);
             tracing::info!(range = %self.range, term, "won an election");
-            self.rounds.new_term();
+            self.heartbeats.rounds.new_term();
             // A leader that is spared the wait lacks only the answers to its first round. It may
             // apply the hand-over after its election.
             self.raw.ping();
@@ -435,10 +378,11 @@ impl Group {
         }
         let seen = (term, self.raw.raft.leader_id);
         if seen != self.term_seen {
-            self.term_seen = seen;
-            if seen.1 != 0 {
+            // A replica that has just voted leaves the winner time to announce itself.
+            if seen.1 != 0 || term != self.term_seen.0 && self.has_epochs() {
                 self.election_ticks = draw_election_ticks(rng);
             }
+            self.term_seen = seen;
             self.publish(now);
         }
     }
@@ -446,7 +390,7 @@ impl Group {
     fn lost(&mut self, node: &NodeShared, now: Duration) {
         let Some(lead) = self.lead.take() else { return };
         RaftMetrics::inc(&node.metrics.terms_lost);
-        self.rounds.new_term();
+        self.heartbeats.rounds.new_term();
         self.publish(now);
         self.release_followers(lead.term);
         if let Some(Transfer { answer: Some(answer), .. }) = lead.transfer {
@@ -520,46 +464,36 @@ impl Group {
     }
 
     /// One tick of an awake group.
-    pub fn tick(&mut self, node: &NodeShared, busy: &[NodeId], now: Duration, rng: &mut StdRng) {
+    pub fn tick(&mut self, node: &NodeShared, now: Duration, rng: &mut StdRng) {
         self.idle_ticks = self.idle_ticks.saturating_add(1);
         if self.leading() {
             if self.has_epochs() {
                 self.tick_followers(node, now);
             } else {
-                self.count_as_active(busy);
-                self.raw.tick();
+                self.tick_heartbeats(node);
             }
             self.tick_lead(node, now);
         } else if self.is_bound() {
             // A late message may have bound it after the rounds had changed.
             if self.is_deserted(node) && self.unbind(node) {
-                self.campaign_if_due(node, busy, now, rng);
+                self.campaign_if_due(node, now, rng);
             } else if self.misses_leader() {
                 self.ask_leader(now);
             }
         } else if now < self.loyalty.unbound_until || !self.may_have_promised(node, now) {
             // The timers of a node that starts stand still, or all would be due at the same time.
             self.raw.tick();
-            self.campaign_if_due(node, busy, now, rng);
+            self.campaign_if_due(node, now, rng);
         }
     }
 
     /// Campaigns if the replica is free, and its election timer has run out.
-    pub fn campaign_if_due(
-        &mut self,
-        node: &NodeShared,
-        busy: &[NodeId],
-        now: Duration,
-        rng: &mut StdRng,
-    ) {
+    pub fn campaign_if_due(&mut self, node: &NodeShared, now: Duration, rng: &mut StdRng) {
         let raft = &self.raw.raft;
-        let known_leader = raft.leader_id != 0;
-        let due = match known_leader {
-            true if self.leader_node().is_some_and(|leader| busy.contains(&leader)) => {
-                (BUSY_MAX.as_millis() / TICK.as_millis()) as u32
-            }
-            true => self.election_ticks.max(ELECTION_TICKS),
-            false => self.election_ticks,
+        let due = match raft.leader_id {
+            0 => self.election_ticks,
+            _ if self.has_busy_leader(node) => BUSY_TICKS_MAX,
+            _ => self.election_ticks.max(ELECTION_TICKS),
         };
         if raft.promotable()
             && self.held.is_empty()

@@ -7,22 +7,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quorate_proto::{NodeId, PeerId, RangeId, pb};
+use quorate_proto::{Feature, NodeId, PeerId, RangeId, pb};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::liveness::Rounds;
 use tokio::sync::{mpsc, oneshot};
 
+use super::before_epochs::notices::BusyNotices;
 use super::bounds::Bounds;
-use super::busy::Busy;
-use super::config::{EMPTY_SNAPSHOT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
+use super::config::{EMPTY_SNAPSHOT_BYTES_MAX, UNCOMMITTED_BYTES_MAX, bucket_of};
 use super::held::{Proposal, Urgency};
+use super::liveness::Liveness;
 use super::machine::{
     ChangeError, GroupStatus, Handover, LeaseState, MachineFactory, ProposeError, ReplicaChange,
 };
-use super::quiet::bucket_of;
-use super::rounds::Liveness;
+use super::promises::Promises;
 use super::shared::{GroupShared, RaftMetrics};
-use super::supporters::Promises;
+use super::watched::{Moment, WatchedWorker};
 use crate::disk::{DiskGuard, DiskState, DiskView, RESUME_PERCENT, floor_of};
 use crate::engine::Engine;
 use crate::incarnations::Incarnations;
@@ -188,7 +188,11 @@ pub(crate) struct NodeShared {
     pub held: Vec<Mutex<Vec<Proposal>>>,
     /// For each worker, the groups that are awake or were not long ago.
     pub active: Vec<Mutex<Vec<RangeId>>>,
-    pub busy: Busy,
+    /// For each worker, what its pass is doing.
+    pub watched: Vec<WatchedWorker>,
+    pub busy_notices: BusyNotices,
+    /// When the node started, or when a replica was last admitted (rule N1).
+    pub admitted_at: Moment,
     /// The short promises. Nothing is sent while this is locked.
     pub rounds: Mutex<Rounds>,
     /// Locked before `rounds`.
@@ -226,13 +230,26 @@ impl NodeShared {
             timers: (0..workers).map(|_| tokio::sync::Notify::new()).collect(),
             held: (0..workers).map(|_| Mutex::default()).collect(),
             active: (0..workers).map(|_| Mutex::default()).collect(),
-            busy: Busy::new(workers),
+            watched: (0..workers).map(|_| WatchedWorker::default()).collect(),
+            busy_notices: BusyNotices::default(),
+            admitted_at: Moment::default(),
             rounds,
             promises: Promises::default(),
             liveness: Liveness::default(),
             inboxes,
         };
+        shared.admitted_at.set(shared.deps.clock.monotonic());
         (Arc::new(shared), receivers)
+    }
+
+    /// Whether the folder has a format with epochs. It has that before any range does (rule N3).
+    pub fn folder_has_epochs(&self) -> bool {
+        Feature::Epochs.is_in(self.folder_format.load(Ordering::SeqCst))
+    }
+
+    /// Whether a peer says that it is well, however busy it may be (rule L9).
+    pub fn hears(&self, peer: NodeId) -> bool {
+        self.rounds.lock().hears(peer) || self.busy_notices.is_busy(peer)
     }
 
     /// The worker that owns a bucket. A split takes ids for the range and its three replicas, so
@@ -342,6 +359,7 @@ impl RaftHandle {
     /// Admits the local replica: most peers know no later incarnation of this node (rule N1).
     pub fn let_in(&self, range: RangeId) {
         if let Some(group) = self.group(range) {
+            self.shared.admitted_at.set(self.shared.deps.clock.monotonic());
             group.let_in();
         }
     }
@@ -536,7 +554,7 @@ impl RaftHandle {
             return;
         }
         if frame.is_busy {
-            shared.busy.note(from);
+            shared.busy_notices.note(from);
         }
         let workers = shared.inboxes.len();
         let mut parts: Vec<Vec<pb::RaftMessage>> = vec![Vec::new(); workers];
@@ -565,14 +583,14 @@ impl RaftHandle {
         self.shared.post_to_all(|| Input::Unreachable { node });
     }
 
-    /// Whether this node or another one is busy, or has just been (rule L9).
-    pub fn is_any_node_busy(&self) -> bool {
-        self.shared.busy.is_anyone_late(self.shared.deps.clock.monotonic())
+    /// Whether a peer says that it is well. If it does not reply in time, it or this node is busy.
+    pub fn hears(&self, peer: NodeId) -> bool {
+        self.shared.hears(peer)
     }
 
     /// Whether the worker of a range hangs, so that its role and leader here may be outdated.
     pub fn is_hung(&self, range: RangeId) -> bool {
-        let worker = &self.shared.busy.workers[self.shared.worker_of(range)];
+        let worker = &self.shared.watched[self.shared.worker_of(range)];
         worker.is_hung(self.shared.deps.clock.monotonic())
     }
 

@@ -35,10 +35,7 @@ impl Worker {
         let Some(range) = group.state.descriptor.as_ref().filter(|_| group.leading()) else {
             return Vec::new();
         };
-        let is_silent = |node: NodeId| {
-            self.pairs.get(&node).is_none_or(|pair| pair.is_absent(now))
-                && !self.node.busy.nodes().contains(&node)
-        };
+        let is_silent = |peer| self.contacts.is_absent(peer, &self.node, now);
         let followers = range.voters().filter(|voter| voter.peer_id != group.peer.0);
         followers
             .filter(|voter| group.is_behind(voter.peer_id) || is_silent(NodeId(voter.node_id)))

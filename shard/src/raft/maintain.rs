@@ -58,11 +58,10 @@ impl Worker {
         if is_full || self.node.deps.log.used_bytes() > LOG_KEPT_BYTES_MAX {
             return Vec::new();
         }
-        let present = self
-            .pairs
-            .iter()
-            .filter(|(_, pair)| now < pair.installs_until.max(pair.heard_at + MEMBER_ABSENT_AFTER));
-        present.map(|(node, _)| *node).chain(self.node.busy.nodes()).collect()
+        let present = self.contacts.all().filter(|(peer, contact)| {
+            now < contact.installs_until || !self.contacts.is_absent(*peer, &self.node, now)
+        });
+        present.map(|(peer, _)| peer).collect()
     }
 
     /// Rule S6: passes the groups that pin old log files to their workers.

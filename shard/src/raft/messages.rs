@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
 use raft::eraftpb::{Message, MessageType};
 
 use super::config::*;
 use super::encoding::parse;
-use super::group::{Arrived, Group, HeartbeatNote};
+use super::group::{Arrived, Group};
 use super::handle::Input;
 use super::shared::RaftMetrics;
 use super::snapshot::hull;
@@ -222,30 +221,20 @@ impl Worker {
         if !group.admits(&message, &self.node, now, &mut self.rng) {
             return Err(None);
         }
-        let (kind, mut quiet_at) = (message.get_msg_type(), None);
+        let kind = message.get_msg_type();
+        let mut quiet_at = None;
         if matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse) {
             group.note_answer(&message, incoming.envelope.support, &self.node, now);
         }
         match kind {
             MessageType::MsgHeartbeatResponse => {
-                // Only an answer in the current term renews the lease (rule L1).
-                if let Some(note) = HeartbeatNote::decode(&message.context)
-                    && group.leading()
-                    && message.term == group.term()
-                    && group.is_member(message.from)
-                {
-                    group.rounds.answer(message.from, note.round);
-                }
-                message.context = Bytes::new();
+                group.note_heartbeat_answer(&mut message);
                 if leaves_quiet {
                     group.publish(now);
                     return Ok(());
                 }
             }
-            MessageType::MsgHeartbeat => {
-                quiet_at = HeartbeatNote::decode(&message.context).and_then(|note| note.quiet_at);
-                group.quiet.iter_mut().for_each(|quiet| quiet.since = now);
-            }
+            MessageType::MsgHeartbeat => quiet_at = group.note_heartbeat(&message, now),
             MessageType::MsgAppend if !message.entries.is_empty() => group.touch(),
             _ => {}
         }
@@ -258,7 +247,7 @@ impl Worker {
                 group.follow(&incoming.from, term, &self.node, now);
             }
             MessageType::MsgRequestPreVote if group.election_ticks == 0 => {
-                group.campaign_if_due(&self.node, &[], now, &mut self.rng);
+                group.campaign_if_due(&self.node, now, &mut self.rng);
             }
             _ => {}
         }
@@ -342,7 +331,7 @@ impl Worker {
     }
 
     pub(super) fn on_unreachable(&mut self, node: NodeId, now: Duration) {
-        self.pairs.entry(node).or_default().lost_at = Some(now);
+        self.contacts.of(node).lost_at = Some(now);
         for range in &self.awake {
             let Some(group) = self.groups.get_mut(range).filter(|group| group.leading()) else {
                 continue;

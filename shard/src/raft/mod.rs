@@ -13,31 +13,33 @@
 //!
 //! Leases are ours: Raft's own read paths are not used. They rest on the rounds between nodes
 //! (`bindings`, `supporters`), so no group sends periodic heartbeats. Ranges of older formats do
-//! ([`lease`], [`quiet`]). [`config`] holds the tunables.
+//! (`before_epochs`). [`config`] holds the tunables.
 
 mod appends;
 mod apply;
 mod before_epochs;
 mod bindings;
 mod bounds;
-mod busy;
 pub mod config;
+mod contacts;
 mod control;
 mod deferred;
 mod deferring;
 mod emptied;
 mod encoding;
+mod followers;
 mod group;
 pub mod handle;
 mod held;
 mod lagging;
-pub mod lease;
+mod liveness;
+mod loyalty;
 pub mod machine;
 mod maintain;
 mod members;
 mod messages;
 mod outbox;
-pub mod quiet;
+mod promises;
 mod resting;
 mod rounds;
 pub mod runtime;
@@ -47,6 +49,7 @@ mod sole_voter;
 mod start;
 mod storage;
 mod supporters;
+mod watched;
 mod worker;
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_proto::RangeId;
 
 use super::config::{ACTIVE_FOR, ORPHANS_PER_TICK, QUESTIONS_PER_LOOK, QUIET_AFTER_TICKS};
-use super::group::{Group, Quiet};
+use super::group::Group;
 use super::handle::NodeShared;
 use super::shared::RaftMetrics;
 use super::worker::Worker;
@@ -19,7 +19,7 @@ impl Group {
         self.lead.as_ref().is_some_and(|lead| lead.serving && lead.transfer.is_none())
             && self.leading()
             && self.change.is_none()
-            && self.quiet.is_none()
+            && !self.is_quiet
             && self.idle_ticks >= QUIET_AFTER_TICKS
             && self.settled()
             && !raft.has_pending_conf()
@@ -48,10 +48,10 @@ impl Worker {
     }
 
     /// Stops the ticks of a group.
-    pub(super) fn rest(&mut self, range: RangeId, quiet: Quiet) {
+    pub(super) fn rest(&mut self, range: RangeId, now: Duration) {
         let Some(group) = self.groups.get_mut(&range) else { return };
-        self.rested.insert(range, quiet.since);
-        group.quiet = Some(quiet);
+        self.rested.insert(range, now);
+        group.is_quiet = true;
         group.raw.mut_store().shrink();
         group.raw.raft.maybe_free_inflight_buffers();
         RaftMetrics::inc(&self.node.metrics.groups_quieted);
@@ -59,12 +59,14 @@ impl Worker {
 
     /// Wakes a group if it is quiet.
     pub(super) fn wake(&mut self, range: RangeId, now: Duration) {
-        let Some(group) = self.groups.get_mut(&range) else { return };
-        let Some(quiet) = group.quiet.take() else { return };
+        let Some(group) = self.groups.get_mut(&range).filter(|group| group.is_quiet) else {
+            return;
+        };
+        group.is_quiet = false;
         self.awake.insert(range);
         group.touch();
         group.raw.raft.election_elapsed = 0;
-        self.leave_pairs(range, quiet, now);
+        self.leave_pairs(range, now);
         RaftMetrics::inc(&self.node.metrics.groups_woken);
         self.dirty.insert(range);
     }
@@ -77,14 +79,15 @@ impl Worker {
         if std::mem::replace(&mut self.rounds_seen, seen) == seen {
             return;
         }
-        let (mut leaders, mut active) = (Vec::new(), Vec::new());
+        let mut leaders = Vec::new();
+        let mut active = Vec::new();
         self.deserted.clear();
         for (range, group) in self.groups.iter().rev().filter(|(_, group)| group.has_epochs()) {
             if group.lead.is_some() {
                 let rests = || may_lead && group.has_served_followers(&self.node, now);
-                leaders.extend((group.quiet.is_some() && !rests()).then_some(*range));
+                leaders.extend((group.is_quiet && !rests()).then_some(*range));
             } else if group.is_deserted(&self.node) {
-                let is_active = group.quiet.is_none() || self.rested.contains_key(range);
+                let is_active = !group.is_quiet || self.rested.contains_key(range);
                 if is_active { &mut active } else { &mut self.deserted }.push(*range);
             }
         }
@@ -107,7 +110,7 @@ impl Worker {
         self.wake(range, now);
         let Some(group) = self.groups.get_mut(&range) else { return };
         if group.unbind(&self.node) {
-            group.campaign_if_due(&self.node, &[], now, &mut self.rng);
+            group.campaign_if_due(&self.node, now, &mut self.rng);
             self.dirty.insert(range);
         }
     }

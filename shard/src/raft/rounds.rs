@@ -1,43 +1,18 @@
 //! Sends and answers a node's rounds (rules E1 to E4). They travel in frames of the control lane,
 //! and wait for no worker and no disk.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_proto::client::Lane;
 use quorate_proto::pb::liveness::Body;
-use quorate_proto::{Epochs, Feature, NodeEpoch, NodeId, Timestamp, pb};
-use quorate_txn::config::ROUND_INTERVAL;
+use quorate_proto::{Epochs, NodeEpoch, NodeId, Timestamp, pb};
 use quorate_txn::liveness::{Asking, Grantor, Now};
 
-use super::config::{BUSY_MAX, TICK};
 use super::handle::{Input, NodeShared, RaftHandle};
 use crate::range::META_RANGE;
-
-/// What the rounds carry besides the short promises, and what they depend on.
-#[derive(Debug, Default)]
-pub(crate) struct Liveness {
-    epochs: OnceLock<Arc<Epochs>>,
-    /// Set while this node leads the meta range.
-    grantor: Mutex<Option<Grantor>>,
-    disk_hangs: AtomicBool,
-    /// When the runtime that reads the frames has last run its timer.
-    ticked: Mutex<Option<Duration>>,
-}
-
-impl Liveness {
-    pub fn note_tick(&self, now: Duration) {
-        *self.ticked.lock() = Some(now);
-    }
-
-    /// Whether long tasks hold the runtime up. Beyond `BUSY_MAX` that is a failure.
-    fn is_deaf(&self, now: Duration) -> bool {
-        let is_late = |at: Duration| (at + TICK + ROUND_INTERVAL..at + BUSY_MAX).contains(&now);
-        self.ticked.lock().is_some_and(is_late)
-    }
-}
 
 impl NodeShared {
     /// Lets promises expire, and sends a round if one is due. Returns the next pause.
@@ -46,7 +21,7 @@ impl NodeShared {
         let is_deaf = self.liveness.is_deaf(now);
         let pause = {
             let mut rounds = self.rounds.lock();
-            if Feature::Epochs.is_in(self.folder_format.load(Ordering::SeqCst)) {
+            if self.folder_has_epochs() {
                 rounds.expect_rounds_of_all();
             }
             rounds.look(now, is_deaf)
@@ -82,7 +57,7 @@ impl NodeShared {
     fn is_well(&self, now: Duration) -> bool {
         self.may_lead.load(Ordering::SeqCst)
             && !self.liveness.disk_hangs.load(Ordering::Relaxed)
-            && !self.busy.workers.iter().any(|worker| worker.is_hung(now))
+            && !self.watched.iter().any(|worker| worker.is_hung(now))
     }
 
     fn send_round(&self, states: &[pb::EpochState]) {

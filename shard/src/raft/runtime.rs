@@ -52,8 +52,8 @@ impl Driver {
         RaftHandle { shared: self.shared.clone() }
     }
 
-    /// Runs each worker on a thread of its own, and so the rounds and the notices of a busy node.
-    /// The timer runs on this runtime, so a node that reads no frames lets no notice expire.
+    /// Runs each worker on a thread of its own, and so the rounds and, before epochs, the notices
+    /// of a busy node. The timer runs on this runtime, so it shows when no frames are read.
     ///
     /// # Errors
     /// A thread could not be started.
@@ -136,7 +136,7 @@ async fn run_async(mut worker: Worker, mut inbox: mpsc::UnboundedReceiver<Input>
         }
         if worker.node.deps.log.hangs() {
             let now = worker.now();
-            let watched = &worker.node.busy.workers[worker.number];
+            let watched = &worker.node.watched[worker.number];
             watched.begin_pass(now);
             watched.begin_sync(now, 0);
             std::future::pending::<()>().await;
@@ -185,19 +185,23 @@ async fn tick(shared: Arc<NodeShared>) {
     loop {
         interval.tick().await;
         shared.post_to_all(|| Input::Tick);
-        shared.busy.note_tick(shared.deps.clock.monotonic());
-        shared.liveness.note_tick(shared.deps.clock.monotonic());
+        let now = shared.deps.clock.monotonic();
+        shared.liveness.note_tick(now);
+        shared.busy_notices.note_tick(now);
+        shared.watched.iter().for_each(|worker| worker.report(now));
     }
 }
 
 fn notify_blocking(shared: &NodeShared, stopped: &Receiver<()>) {
-    while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+    while !shared.folder_has_epochs()
+        && stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout)
+    {
         shared.send_busy_notices();
     }
 }
 
 async fn notify_async(shared: Arc<NodeShared>) {
-    loop {
+    while !shared.folder_has_epochs() {
         tokio::time::sleep(TICK).await;
         shared.send_busy_notices();
     }

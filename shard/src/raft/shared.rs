@@ -8,10 +8,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_proto::{PeerId, RangeId};
 
-use super::lease::lease_length;
+use super::before_epochs::quiet::SharedLease;
+use super::config::lease_length;
 use super::machine::LeaseState;
-use super::quiet::SharedLease;
-use super::supporters::Supporters;
+use super::promises::Supporters;
 use crate::counters::counters;
 
 /// The lease of a cohort, and since when a group is in it.

@@ -7,11 +7,11 @@ use prost::Message as _;
 use quorate_proto::{NodeId, PeerId, RangeId, pb};
 
 use super::apply::own_replica;
+use super::config::bucket_of;
 use super::control::first_ticks;
 use super::group::Group;
 use super::handle::{Input, NodeShared};
 use super::machine::RoleEvent;
-use super::quiet::bucket_of;
 use super::worker::Worker;
 use crate::engine::install::resume_installs;
 use crate::engine::{Batch, Cf, KeySpan, local};

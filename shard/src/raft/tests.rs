@@ -16,7 +16,7 @@ use quorate_proto::{NodeId, PeerId, RangeId, Timestamp};
 use quorate_txn::injected_bugs::Bug;
 
 use self::harness::{BEFORE_EPOCHS, Cluster, FORMATS, RANGE, descriptor};
-use super::before_epochs::PAIR_SILENCE;
+use super::before_epochs::{BUSY_NOTICE_TICKS, PAIR_SILENCE};
 use super::config::*;
 use super::handle::Input;
 use super::held::Urgency;

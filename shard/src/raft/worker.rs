@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protobuf::Message as _;
-use quorate_proto::{NodeId, RangeId, pb};
+use quorate_proto::{RangeId, pb};
 use raft::eraftpb::{Message, MessageType};
 use raft::{Ready, SnapshotStatus};
 use rand::SeedableRng as _;
@@ -17,14 +17,15 @@ use rand::rngs::StdRng;
 
 use super::appends;
 use super::apply::Committed;
+use super::before_epochs::quiet::QuietGroups;
 use super::config::*;
+use super::contacts::Contacts;
 use super::encoding::take_entry_data;
-use super::group::{Group, HeartbeatNote, Quiet};
+use super::group::Group;
 use super::handle::{Input, NodeShared};
 use super::held::Proposal;
 use super::machine::{ProposeError, RoleEvent};
 use super::outbox::Outbox;
-use super::quiet::{Cohort, CohortKey, Pair};
 use super::shared::RaftMetrics;
 use super::start::Tombstone;
 use crate::log::LogBatch;
@@ -42,11 +43,9 @@ pub(crate) struct Worker {
     pub number: usize,
     pub groups: BTreeMap<RangeId, Group>,
     pub tombstones: HashMap<RangeId, Tombstone>,
-    pub pairs: BTreeMap<NodeId, Pair>,
-    pub cohorts: BTreeMap<CohortKey, Cohort>,
+    pub contacts: Contacts,
+    pub quiet: QuietGroups,
     /// Quiet groups whose leader is silent, in the reverse order of their turn.
-    pub orphans: Vec<RangeId>,
-    /// The same for ranges with epochs.
     pub deserted: Vec<RangeId>,
     /// The changes of the rounds, and whether the node may lead, when the groups were last checked.
     pub rounds_seen: (u64, bool),
@@ -65,7 +64,7 @@ pub(crate) struct Worker {
     pub next_look: Duration,
     pub early_votes: VecDeque<(Duration, pb::RaftMessage)>,
     next_tick: Duration,
-    ticks: u64,
+    pub ticks: u64,
     stopping: bool,
 }
 
@@ -77,9 +76,8 @@ impl Worker {
             number,
             groups: BTreeMap::new(),
             tombstones: HashMap::new(),
-            pairs: BTreeMap::new(),
-            cohorts: BTreeMap::new(),
-            orphans: Vec::new(),
+            contacts: Contacts::default(),
+            quiet: QuietGroups::default(),
             deserted: Vec::new(),
             rounds_seen: (0, true),
             rested: BTreeMap::new(),
@@ -106,9 +104,9 @@ impl Worker {
     /// must not be called again.
     pub fn pass(&mut self, inputs: &mut Vec<Input>) -> bool {
         let now = self.now();
-        self.node.busy.workers[self.number].begin_pass(now);
+        self.node.watched[self.number].begin_pass(now);
         let goes_on = self.work(inputs, now);
-        self.node.busy.workers[self.number].end_pass();
+        self.node.watched[self.number].end_pass();
         goes_on
     }
 
@@ -152,7 +150,7 @@ impl Worker {
                 held.into_iter().chain(last).for_each(|proposal| self.propose(proposal, now));
             }
             Input::Frame { from, messages, heartbeat } => {
-                self.pairs.entry(from).or_default().heard_at = now;
+                self.contacts.of(from).heard_at = now;
                 for message in messages {
                     self.on_message(message, None, now);
                 }
@@ -171,7 +169,7 @@ impl Worker {
                     };
                     group.raw.report_snapshot(peer.0, status);
                     if let Some(to) = group.node_of(peer.0).filter(|_| ok) {
-                        self.pairs.entry(to).or_default().installs_until = now + INSTALL_TIMEOUT;
+                        self.contacts.of(to).installs_until = now + INSTALL_TIMEOUT;
                     }
                     self.dirty.insert(range);
                 }
@@ -234,14 +232,9 @@ impl Worker {
         }
         self.next_tick = now + TICK;
         self.ticks += 1;
-        for (node, pair) in &mut self.pairs {
-            let answered_at = self.node.last_answer(*node).map(|(_, sent_at)| sent_at);
-            pair.heard_at = pair.heard_at.max(answered_at.unwrap_or_default());
-        }
+        self.contacts.note_rounds(&self.node, now);
         let (mut held, mut idle, mut is_due) = (Vec::new(), Vec::new(), false);
-        let busy = self.node.busy.nodes();
-        self.awake
-            .retain(|range| self.groups.get(range).is_some_and(|group| group.quiet.is_none()));
+        self.awake.retain(|range| self.groups.get(range).is_some_and(|group| !group.is_quiet));
         for range in &self.awake {
             let Some(group) = self.groups.get_mut(range) else { continue };
             if !group.held.is_empty() {
@@ -249,14 +242,13 @@ impl Worker {
             }
             is_due |= group.deferred.is_due(now);
             if group.shared.takes_part() {
-                group.tick(&self.node, &busy, now, &mut self.rng);
+                group.tick(&self.node, now, &mut self.rng);
                 group.publish(now);
-                let is_absent = |node| self.pairs.get(&node).is_none_or(|pair| pair.is_absent(now));
                 if group.has_epochs() {
                     idle.extend(group.may_rest(&self.node, now).then_some(*range));
-                } else if group.may_quiet(is_absent, now) {
-                    group.quiet_announced = true;
-                    group.raw.ping();
+                } else {
+                    let is_absent = |peer| self.contacts.is_absent(peer, &self.node, now);
+                    group.announce_if_quiet(is_absent, now);
                 }
                 self.dirty.insert(*range);
             }
@@ -264,30 +256,18 @@ impl Worker {
         if is_due {
             self.apply_all_deferred();
         }
-        for range in idle {
-            self.rest(range, Quiet { since: now, ..Quiet::default() });
-        }
+        idle.into_iter().for_each(|range| self.rest(range, now));
         self.elect_some(now);
-        self.tick_quiet(now);
         self.resume_held(held);
-        if self.ticks.is_multiple_of(u64::from(HEARTBEAT_TICKS)) {
-            // Quiet messages of this pass must be in the frames before.
-            self.round();
-            self.send_pair_heartbeats();
-        } else {
-            // Once for each round of heartbeats, however many nodes answer.
-            self.renew_quiet_leases(now);
-        }
+        self.tick_pairs(now);
         if self.ticks.is_multiple_of(u64::from(ELECTION_TICKS / 2)) {
             self.publish_active(now);
-            let heard = self.pairs.iter().map(|(node, pair)| (*node, pair.heard_at));
-            self.node.busy.workers[self.number].set_peers(heard, now);
         }
         self.look_after_logs(now);
     }
 
     /// One round over the groups that may be ready.
-    fn round(&mut self) {
+    pub(super) fn round(&mut self) {
         let now = self.now();
         let dirty = std::mem::take(&mut self.dirty);
         let mut readies: Vec<(RangeId, Ready)> = Vec::new();
@@ -394,7 +374,7 @@ impl Worker {
             let number =
                 incarnations.map(|incarnations| incarnations.number(&mut batch, self.number));
             let began = self.now();
-            let watched = &self.node.busy.workers[self.number];
+            let watched = &self.node.watched[self.number];
             watched.begin_sync(began, all_bytes);
             self.node.deps.log.append(&mut batch).map_err(|e| e.to_string())?;
             watched.end_sync();
@@ -421,7 +401,6 @@ impl Worker {
         let mut snapshots = Vec::new();
         let Some(group) = self.groups.get_mut(&range) else { return };
         let mut round = None;
-        let mut announced = false;
         for mut message in appends::join(messages) {
             match message.get_msg_type() {
                 // Rule L4: a follower's proposals would run in a term they were not chosen for.
@@ -438,13 +417,7 @@ impl Worker {
                     snapshots.push(message);
                     continue;
                 }
-                MessageType::MsgHeartbeat => {
-                    // The round is numbered before it leaves: the lease runs from here (L1).
-                    let round = *round.get_or_insert_with(|| group.rounds.begin(now));
-                    let quiet_at = group.quiet_announced.then(|| group.last_index());
-                    announced |= group.quiet_announced;
-                    message.context = HeartbeatNote { round, quiet_at }.encode().into();
-                }
+                MessageType::MsgHeartbeat => group.number_heartbeat(&mut message, &mut round, now),
                 _ => {}
             }
             let support = group.support_in(&mut message);
@@ -462,7 +435,7 @@ impl Worker {
                 _ => self.outbox.push_control(node, envelope),
             }
         }
-        if announced {
+        if round.is_some() {
             self.become_quiet_leader(range, now);
         }
         for message in snapshots {

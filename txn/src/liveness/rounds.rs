@@ -71,7 +71,6 @@ fn is_recent(moment: Option<Duration>, span: Duration, now: Duration) -> bool {
 pub struct Rounds {
     node: NodeId,
     life: u64,
-    started: Duration,
     peers: BTreeMap<NodeId, Peer>,
     last_support: u64,
     last_round: u64,
@@ -93,7 +92,6 @@ impl Rounds {
         Self {
             node,
             life,
-            started: now,
             peers: BTreeMap::new(),
             last_support: life >> 1,
             last_round: 0,
@@ -182,9 +180,9 @@ impl Rounds {
         true
     }
 
-    /// Whether a promise of the previous incarnation may still be trusted.
-    pub fn is_starting(&self, now: Duration) -> bool {
-        now < self.started + LEASE_WAIT
+    /// Whether a peer must send rounds, and its promise has not expired.
+    pub fn hears(&self, peer: NodeId) -> bool {
+        self.all_send_rounds && self.peers.get(&peer).is_some_and(|peer| !peer.has_expired)
     }
 
     /// Whether the promise to a peer has expired. While a node may run a release without rounds, or

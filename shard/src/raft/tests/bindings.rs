@@ -157,9 +157,64 @@ fn an_old_lease_does_not_return() {
     cluster.wait_value(old, "k", "later");
 }
 
+/// A second process of the leader's node waits for long, and is admitted while the first one leads.
+#[test]
+fn a_second_process_outwaits_the_lease_of_the_first() {
+    for seed in 0..4 {
+        let (mut cluster, leader, followers) = at_rest(seed);
+        let first = cluster.swap_process(leader, None).unwrap();
+        let lease = first.handle().group(RANGE).unwrap();
+        cluster.start(leader);
+        let second = cluster.swap_process(leader, Some(first)).unwrap();
+        second.handle().group(RANGE).unwrap().wait_outside();
+        cluster.run(2 * SECOND);
+        let _first = cluster.swap_process(leader, Some(second));
+        cluster.nodes[&leader].handle().let_in(RANGE);
+        assert!(lease.lease().valid_at(cluster.nodes[&leader].clock.monotonic()));
+        followers.iter().for_each(|node| cluster.nodes[node].handle().want(RANGE));
+        cluster.wait("another serves", |c| c.leader(RANGE).is_some());
+        assert!(!lease.lease().valid_at(cluster.nodes[&leader].clock.monotonic()));
+    }
+}
+
+/// The third replica is released by the transfer, and hears of the winner only much later.
+#[test]
+fn a_voter_leaves_the_winner_time_to_announce_itself() {
+    for seed in 0..4 {
+        let (mut cluster, old, [new, third]) = at_rest(seed);
+        let before = term(&cluster, old);
+        let (answer, _outcome) = tokio::sync::oneshot::channel();
+        let transfer = Input::Transfer { range: RANGE, to: NodeId(new), answer };
+        cluster.nodes[&old].handle().shared.post(RANGE, transfer);
+        while term(&cluster, new) == before {
+            [old, third, new].into_iter().for_each(|node| cluster.pass(node));
+            cluster.advance(TICK / 10);
+        }
+        let campaigns = cluster.sum("campaigns");
+        for _ in 0..FIRST_ELECTION_TICKS_MAX {
+            [old, third].into_iter().for_each(|node| cluster.pass(node));
+            cluster.advance(TICK);
+        }
+        cluster.wait("the winner serves", |c| c.leader(RANGE) == Some(new));
+        assert_eq!((term(&cluster, new), cluster.sum("campaigns")), (before + 1, campaigns));
+    }
+}
+
+/// The node still answers rounds, so the lease rests on it.
+#[test]
+fn a_lead_is_not_handed_to_a_node_whose_disk_hangs() {
+    let (mut cluster, leader, [hung, _]) = at_rest(8);
+    cluster.nodes[&hung].handle().set_disk_hangs(true);
+    cluster.run(SECOND);
+    let handle = cluster.nodes[&leader].handle();
+    let refused = cluster.drive(async move { handle.transfer(RANGE, NodeId(hung)).await });
+    assert!(matches!(refused, Err(ChangeError::NotNow(_))), "{refused:?}");
+}
+
 #[test]
 fn planted_mistakes_are_found() {
     assert_found("E5", Bug::PromisesForgotten, restarted_followers_keep_their_promises);
+    assert_found("E5", Bug::PromisesForgotten, a_second_process_outwaits_the_lease_of_the_first);
     assert_found("E5", Bug::BoundReplicaVotes, a_bound_follower_gives_no_vote);
     assert_found("E5", Bug::SupportUnnumbered, an_old_lease_does_not_return);
     assert_found("E6", Bug::OffsetUnawaited, a_successor_serves_once_the_promises_have_expired);

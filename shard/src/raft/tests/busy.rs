@@ -7,7 +7,7 @@ fn stall(cluster: &mut Cluster, stalled: &[u64], in_sync: bool, lasts: Duration)
     for id in stalled {
         let shared = cluster.nodes[id].handle().shared;
         let now = shared.deps.clock.monotonic();
-        for worker in &shared.busy.workers {
+        for worker in &shared.watched {
             worker.begin_pass(now);
             if in_sync {
                 worker.begin_sync(now, 1_000);
@@ -16,7 +16,9 @@ fn stall(cluster: &mut Cluster, stalled: &[u64], in_sync: bool, lasts: Duration)
     }
     for _ in 0..lasts.as_millis() / TICK.as_millis() {
         cluster.advance(TICK);
-        stalled.iter().for_each(|id| cluster.nodes[id].handle().shared.send_busy_notices());
+        if cluster.format == BEFORE_EPOCHS {
+            stalled.iter().for_each(|id| cluster.nodes[id].handle().shared.send_busy_notices());
+        }
         for _ in 0..4 {
             (1..=3).filter(|id| !stalled.contains(id)).for_each(|id| cluster.pass(id));
         }
@@ -82,7 +84,7 @@ fn a_large_sync_explains_a_slow_one_after_it() {
     let leader = cluster.leader(RANGE).unwrap();
     let shared = cluster.nodes[&leader].handle().shared;
     let now = shared.deps.clock.monotonic();
-    shared.busy.workers.iter().for_each(|worker| worker.begin_sync(now, 32 << 20));
+    shared.watched.iter().for_each(|worker| worker.begin_sync(now, 32 << 20));
     stall(&mut cluster, &[leader], true, 5 * SECOND);
     cluster.write(RANGE, "k", "later");
     assert_eq!(cluster.leader(RANGE), Some(leader));
@@ -90,7 +92,7 @@ fn a_large_sync_explains_a_slow_one_after_it() {
 
 #[test]
 fn a_node_expects_late_messages_for_a_while_after_a_stall() {
-    let busy = crate::raft::busy::Busy::new(1);
+    let busy = crate::raft::before_epochs::notices::BusyNotices::default();
     busy.note_tick(SECOND);
     assert!(!busy.is_anyone_late(SECOND + TICK) && busy.is_anyone_late(4 * SECOND));
     let after = |ticks| 4 * SECOND + TICK * ticks;

@@ -382,6 +382,14 @@ impl Cluster {
         node.handle().note_folder_format(self.format);
     }
 
+    /// Gives a node's place in the network to another process, and returns the one that had it.
+    pub fn swap_process(&mut self, id: u64, process: Option<Driver>) -> Option<Driver> {
+        if let Some(process) = &process {
+            self.router.transport(NodeId(id)).attach(process.handle());
+        }
+        std::mem::replace(&mut self.nodes.get_mut(&id).unwrap().driver, process)
+    }
+
     /// kill -9: memory, unsynced log and unflushed rows are gone.
     pub fn kill(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();

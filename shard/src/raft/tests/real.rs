@@ -229,7 +229,7 @@ async fn a_node_whose_runtime_is_held_up_says_that_it_is_busy() {
     let (report, reported) = tokio::sync::oneshot::channel();
     let ticked = shared.clone();
     runtime.spawn(async move {
-        ticked.busy.note_tick(ticked.deps.clock.monotonic());
+        ticked.busy_notices.note_tick(ticked.deps.clock.monotonic());
         report.send(()).unwrap();
         released.recv().unwrap_err();
     });
@@ -237,8 +237,8 @@ async fn a_node_whose_runtime_is_held_up_says_that_it_is_busy() {
     let receiver = other.running.handle().shared;
     until("a notice arrives", || {
         let now = shared.deps.clock.monotonic();
-        shared.busy.workers[0].set_peers([(NodeId(2), now)].into_iter(), now);
-        receiver.busy.nodes().contains(&NodeId(1)).then_some(())
+        shared.busy_notices.set_peers(0, [(NodeId(2), now)].into_iter(), now);
+        receiver.busy_notices.is_busy(NodeId(1)).then_some(())
     })
     .await;
     drop(release);

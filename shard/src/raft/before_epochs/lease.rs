@@ -4,16 +4,44 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use quorate_txn::injected_bugs::Bug;
-
-use super::config::LEASE;
+use super::quiet::Quiet;
+use crate::raft::config::lease_length;
 
 /// Rounds remembered; older answers count for nothing.
 const ROUNDS_MAX: usize = 64;
 
-/// How long a lease runs from its start.
-pub fn lease_length() -> Duration {
-    if Bug::LeaseTooLong.is_injected() { 5 * LEASE } else { LEASE }
+/// What a replica knows of the heartbeats of its range.
+#[derive(Debug, Default)]
+pub(crate) struct Heartbeats {
+    pub rounds: LeaseRounds,
+    /// The next heartbeats announce to the members that the group is quiet.
+    pub announces_quiet: bool,
+    pub quiet: Option<Quiet>,
+}
+
+/// What one heartbeat of ours carries beside Raft's own fields.
+pub(crate) struct HeartbeatNote {
+    pub round: u64,
+    pub quiet_at: Option<u64>,
+}
+
+impl HeartbeatNote {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.round.to_be_bytes().to_vec();
+        if let Some(index) = self.quiet_at {
+            bytes.extend(index.to_be_bytes());
+        }
+        bytes
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let round = u64::from_be_bytes(bytes.get(..8)?.try_into().ok()?);
+        let quiet_at = match bytes.get(8..) {
+            Some([]) | None => None,
+            Some(rest) => Some(u64::from_be_bytes(rest.try_into().ok()?)),
+        };
+        Some(Self { round, quiet_at })
+    }
 }
 
 /// Rounds of one leader. Readings are of `PhysicalClock::monotonic`.
@@ -94,6 +122,7 @@ impl LeaseRounds {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::config::LEASE;
 
     const fn ms(n: u64) -> Duration {
         Duration::from_millis(n)

@@ -1,5 +1,5 @@
-//! Quiet groups before epochs (rule L6), without I/O: what a pair of nodes agrees on, per bucket of
-//! ranges, and when that agreement is broken.
+//! Quiet groups (rule L6), without I/O: what a pair of nodes agrees on, per bucket of ranges,
+//! and when that agreement is broken.
 //!
 //! A leader announces to all members of an idle group that it is quiet now (a flag in its last
 //! heartbeat). From then on the group is in the leader's [`QuietSet`] towards each member's node
@@ -16,12 +16,29 @@ use std::time::Duration;
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
 
-use super::before_epochs::PAIR_SILENCE;
-use super::config::{BUCKETS, MEMBER_ABSENT_AFTER};
+use super::PAIR_SILENCE;
+use crate::raft::config::BUCKETS;
 
-/// The bucket of a range.
-pub fn bucket_of(range: RangeId) -> usize {
-    usize::try_from(range.0 % BUCKETS as u64).unwrap_or(0)
+/// What a worker knows of its quiet groups.
+#[derive(Debug, Default)]
+pub(crate) struct QuietGroups {
+    pub pairs: BTreeMap<NodeId, Pair>,
+    pub cohorts: BTreeMap<CohortKey, Cohort>,
+    /// The groups whose leader is silent, in the reverse order of their turn.
+    pub orphans: Vec<RangeId>,
+}
+
+/// A quiet group's entry in the sets of its pairs.
+#[derive(Debug)]
+pub(crate) struct Quiet {
+    /// When the group went quiet, or as a follower last answered its leader's own heartbeat.
+    pub since: Duration,
+    pub term: u64,
+    pub last_index: u64,
+    pub led: bool,
+    pub nodes: Vec<NodeId>,
+    /// The cohort of a group that is led here.
+    pub cohort: Option<CohortKey>,
 }
 
 /// A set of quiet groups, as count and hash.
@@ -191,12 +208,6 @@ impl CohortKey {
 pub struct Pair {
     /// By bucket; those of other workers stay empty.
     pub buckets: Vec<PairBucket>,
-    /// When the last frame of the other node arrived.
-    pub heard_at: Duration,
-    /// When the other node could not be reached last.
-    pub lost_at: Option<Duration>,
-    /// Until then, the other node may be installing a snapshot that it has received from here.
-    pub installs_until: Duration,
     last_round: u64,
     sent: VecDeque<(u64, Duration, Vec<QuietSet>)>,
 }
@@ -205,9 +216,6 @@ impl Default for Pair {
     fn default() -> Self {
         Self {
             buckets: (0..BUCKETS).map(|_| PairBucket::default()).collect(),
-            heard_at: Duration::ZERO,
-            lost_at: None,
-            installs_until: Duration::ZERO,
             last_round: 0,
             sent: VecDeque::new(),
         }
@@ -215,11 +223,6 @@ impl Default for Pair {
 }
 
 impl Pair {
-    /// Whether the other node has sent nothing for long.
-    pub fn is_absent(&self, now: Duration) -> bool {
-        self.heard_at + MEMBER_ABSENT_AFTER < now
-    }
-
     /// The heartbeat to send, if a quiet group is led here; it leaves after `now`.
     pub fn heartbeat(&mut self, now: Duration) -> Option<pb::PairHeartbeat> {
         if self.buckets.iter().all(|bucket| bucket.led.is_empty()) {
