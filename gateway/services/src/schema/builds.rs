@@ -10,7 +10,7 @@ use futures::future::{Either, join_all, select};
 use parking_lot::Mutex;
 use quorate_kvclient::KvClient;
 use quorate_planner::catalog::ObjectId;
-use quorate_proto::{NodeEpoch, pb};
+use quorate_proto::{NodeEpoch, NodeId, pb};
 use quorate_txn::injected_bugs::Bug;
 
 use super::fencing;
@@ -65,7 +65,8 @@ impl Builds {
     /// some member has no epochs yet, or the cluster does not answer.
     pub(crate) async fn is_denied(&self, table: ObjectId) -> Option<bool> {
         let report = self.cluster.report().await.ok()?;
-        if report.epochs.is_empty() || report.epochs.iter().any(pb::EpochState::is_before_epochs) {
+        let is_old = |row: &pb::EpochState| row.is_before_epochs() && !row.has_switched;
+        if report.epochs.is_empty() || report.epochs.iter().any(is_old) {
             return None;
         }
         self.cluster.adopt_members(&report);
@@ -121,7 +122,12 @@ impl Builds {
         if answers.iter().all(Option::is_some) {
             return Some(false);
         }
-        let stopped = fencing::fences(&self.kv).await.ok()?.stopped;
+        let mut stopped = fencing::fences(&self.kv).await.ok()?.stopped;
+        // Only a clean stop ends an epoch without a bound above its beginning (rule E3).
+        let has_stopped =
+            |row: &&pb::EpochState| row.has_ended(row.begun) && row.admitted_until < row.begun;
+        let rows = self.cluster.report().await.ok()?.epochs;
+        stopped.extend(rows.iter().filter(has_stopped).map(|row| NodeId(row.node_id)));
         let mut answers = nodes.iter().zip(answers);
         answers.all(|(node, answer)| answer.is_some() || stopped.contains(node)).then_some(false)
     }
