@@ -372,14 +372,13 @@ impl Node {
     }
 
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> Answer {
-        let epoch = self.epochs().newest().number;
         if let Some(gateway) = self.gateway.get() {
             request.delta.iter().for_each(|delta| gateway.adopt_delta(delta));
-            let response = gateway.lock_tables(request).await;
-            return Answer::TableLocks(pb::TableLocksResponse { epoch, ..response });
+            return Answer::TableLocks(gateway.lock_tables(request).await);
         }
         // A gateway asks the owners for their locks when it starts (rule W6).
         let wait = self.earlier_calls_live_for();
+        let epoch = self.epochs().newest().number;
         let busy = request.wanted.first().map(|lock| lock.tag).filter(|_| !wait.is_zero());
         tokio::time::sleep(wait.min(Duration::from_millis(request.wait_ms.into()))).await;
         Answer::TableLocks(pb::TableLocksResponse { busy, epoch, ..Default::default() })

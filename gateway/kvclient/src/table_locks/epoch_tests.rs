@@ -136,14 +136,19 @@ impl LockHost for Pair {
 impl Pair {
     /// Both are in epoch 10.
     fn start() -> (Arc<Self>, Arc<KvClient>) {
-        let physical = TestClock::new();
-        let clock = node_clock(physical.clone());
-        let [epochs, there] = [HERE, THERE].map(|node| Epochs::new(node, || Duration::ZERO));
-        for holder in [&epochs, &there] {
+        let (pair, kv) = Self::before_epochs();
+        for holder in [&pair.epochs, &pair.peer.epochs] {
             holder.begin(10);
             holder.renew(10, Duration::MAX, Timestamp::MAX);
         }
-        epochs.learn(&[row(HERE, 10, 0), row(THERE, 10, 0)]);
+        pair.epochs.learn(&[row(HERE, 10, 0), row(THERE, 10, 0)]);
+        (pair, kv)
+    }
+
+    fn before_epochs() -> (Arc<Self>, Arc<KvClient>) {
+        let physical = TestClock::new();
+        let clock = node_clock(physical.clone());
+        let [epochs, there] = [HERE, THERE].map(|node| Epochs::new(node, || Duration::ZERO));
         let storage = FakeNode::new(clock.clone(), Arc::new(Names));
         let peer = Arc::new(Peer { epochs: there, is_cut_off: false.into(), inquiries: 0.into() });
         let refreshes = AtomicUsize::new(0);
@@ -245,4 +250,36 @@ fn a_restarted_gateway_excludes_no_writers_before_its_earlier_epoch_is_fenced() 
         let runtime = builder.enable_time().build().unwrap();
         runtime.block_on(lock_beside_a_restart());
     });
+}
+
+/// The first epoch ends a restarted gateway's wait for the commits of its earlier incarnation. A
+/// request that has waited meanwhile must still get the fence that covers them.
+#[tokio::test]
+async fn a_grant_names_the_epoch_that_began_while_it_was_awaited() {
+    let (pair, kv) = Pair::before_epochs();
+    kv.table_locks.wait_for_earlier_commits(4 * LONG);
+    let owner = Some(pb::LockOwner { session: SESSION, ..Default::default() });
+    let (wanted, wait_ms) = (locks_to_pb(&[LOCK]), u32::MAX);
+    let request = pb::TableLocksRequest { owner, wanted, wait_ms, ..Default::default() };
+    let mut answer = Box::pin(kv.answer_table_locks(&request));
+    assert!(futures::poll!(&mut answer).is_pending());
+    pair.epochs.begin(10);
+    let answer = answer.await;
+    assert_eq!((answer.busy, answer.epoch), (None, 10));
+}
+
+#[tokio::test]
+async fn a_gateway_that_begins_its_first_epoch_during_its_own_request_is_fenced_first() {
+    let (pair, kv) = Pair::before_epochs();
+    kv.table_locks.wait_for_earlier_commits(4 * LONG);
+    let locks = TableLocks::in_background(&kv);
+    let info = StatementInfo::default();
+    let switch = async {
+        until(|| !kv.table_locks.list(false).is_empty()).await;
+        pair.epochs.learn(&[row(HERE, 10, 9)]);
+        pair.epochs.begin(10);
+        pair.epochs.renew(10, Duration::MAX, Timestamp::MAX);
+    };
+    futures::join!(locks.lock(&[LOCK], &info), switch).0.unwrap();
+    assert_eq!(pair.epochs.state(HERE).map(|row| row.fenced), Some(9));
 }

@@ -36,11 +36,14 @@ impl KvClient {
         let is_behind = request.catalog_version > service.catalog_version();
         if is_behind && service.may_admit_writers(request) && service.refresh().await.is_err() {
             let busy = request.wanted.first().map(|lock| lock.tag);
-            return pb::TableLocksResponse { busy, ..Default::default() };
+            let epoch = self.epochs().newest().number;
+            return pb::TableLocksResponse { busy, epoch, ..Default::default() };
         }
         service.note(request);
         self.watch_sessions();
-        service.answer(request).await
+        let answer = service.answer(request).await;
+        // A first epoch ends the wait for earlier commits, so the grant needs the fence before it.
+        pb::TableLocksResponse { epoch: self.epochs().newest().number, ..answer }
     }
 
     /// Learns the locks that other gateways hold. A gateway does so before it commits anything

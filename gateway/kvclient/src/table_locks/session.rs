@@ -300,17 +300,17 @@ impl TableLocks {
         Round { owner, requests, wait, who, sequence, is_guarded, is_at_once: false }
     }
 
-    /// Runs a round until no gateway has asked for this one's locks meanwhile. The locks count as
-    /// held from then on, so the next inquiry finds them.
+    /// Runs a round until no gateway has asked for this one's locks meanwhile, and this one has
+    /// begun no epoch. The locks count as held from then on, so the next inquiry finds them.
     async fn complete(&self, round: &Round<'_>) -> Result<(), Obstacle> {
         let (kv, leases) = (&self.owner.kv, &self.owner.kv.table_locks.leases);
         loop {
-            let inquiries = leases.inquiries();
+            let before = (leases.inquiries(), kv.epochs().newest());
             *self.held_up.lock() = None;
             round.run().await?;
             self.outwait_prepared(round).await?;
             let mut state = self.owner.state.lock();
-            if round.is_guarded && leases.inquiries() != inquiries {
+            if round.is_guarded && (leases.inquiries(), kv.epochs().newest()) != before {
                 continue;
             }
             let granted = std::mem::take(&mut state.pending);
