@@ -303,3 +303,26 @@ async fn a_commit_notices_the_loss_of_an_escalated_lock() {
         }
     }
 }
+
+/// Rule E10.
+#[tokio::test]
+async fn the_lock_of_a_forwarded_statement_names_its_session_and_is_answered_for_where_it_runs() {
+    let (node, kv) = cluster();
+    let (sender, mut owners) = tokio::sync::mpsc::unbounded_channel();
+    node.set_fault(Some(Box::new(move |body| {
+        if let Body::Lock(request) = body {
+            sender.send(request.owner.clone().unwrap()).unwrap();
+        }
+        FaultKind::Pass
+    })));
+    let info = StatementInfo { origin: Some(quorate_proto::NodeId(9)), ..Default::default() };
+    let txn = Txn::begin(kv.clone(), true).statement(info);
+    txn.lock(vec![Bytes::from("a")], nowait()).await.unwrap();
+    let owner = owners.try_recv().unwrap();
+    assert_eq!((owner.node_id, owner.epoch), (9, node.epochs.newest().to_pb()));
+    assert!(!kv.lock_owners.all().iter().any(|owner| owner.needs_keepalives()));
+    let inquiry = pb::InquireRequest { epoch: owner.epoch, ids: vec![owner.id] };
+    assert_eq!(node.epochs.answer(&inquiry).running, inquiry.ids);
+    txn.end();
+    assert!(node.epochs.answer(&inquiry).running.is_empty());
+}

@@ -143,11 +143,16 @@ impl Sender {
     }
 
     /// The ids of which the holder of an epoch says that they run no more (rule E10). Without an
-    /// answer there are none.
+    /// answer before the epoch ends there are none.
     pub async fn inquire(&self, epoch: NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
         let request = node_request::Body::Inquire(inquiry::about(epoch, ids));
         let call = self.ask_unless_down(epoch.node, request, ATTEMPT_TIMEOUT);
-        match self.epochs().while_reached(epoch.node, call).await.flatten() {
+        let answer = tokio::select! {
+            biased;
+            answer = self.epochs().while_reached(epoch.node, call) => answer.flatten(),
+            () = self.epochs().ended(epoch) => None,
+        };
+        match answer {
             Some(node_response::Body::Inquire(answer)) => inquiry::denied(ids, &answer),
             _ => Vec::new(),
         }

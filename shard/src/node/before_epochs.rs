@@ -1,6 +1,6 @@
-//! What a node does for the advisory locks from before epochs (rule W9). It ends a new leader's
-//! wait for their holders once every gateway has reported its locks and they are held here, and
-//! it ends the switch without the members that stay away.
+//! What a node does for the locks from before epochs. It takes their keepalives. It ends a new
+//! leader's wait for the holders of advisory locks (rule W9) once every gateway has reported its
+//! locks and they are held here, and it ends the switch without the members that stay away.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use futures::future::{join, try_join_all};
 use quorate_proto::pb::epoch_request::Step;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
-use quorate_proto::{NodeId, RangeId, pb};
+use quorate_proto::{NodeId, RangeId, TxnId, pb};
 use quorate_txn::before_epochs::ADVISORY_LOCK_TTL;
 use quorate_txn::keys::{KeySpan, SystemClass, system_prefix};
 use tokio::time::Instant;
@@ -22,6 +22,17 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
+    /// Renews owners of row locks.
+    pub(super) fn keep_locks(&self, request: &pb::KeepLocksRequest) -> Answer {
+        let owners = request.owner_ids.iter().filter_map(|id| TxnId::from_bytes(id));
+        let owners: Vec<TxnId> = owners.collect();
+        // Keepalives from or to a busy node are late (rule L9).
+        let sweeps = !self.raft().is_any_node_busy();
+        self.ranges.split_locks.keep(&owners, self.ranges.clock.monotonic());
+        self.ranges.replicas().iter().for_each(|replica| replica.keep_locks(&owners, sweeps));
+        Answer::KeepLocks(pb::KeepLocksResponse {})
+    }
+
     /// Never returns.
     pub(super) async fn keep_old_locks(&self) {
         join(self.end_graces_on(), self.outwait_absent_members(ADVISORY_LOCK_TTL)).await;

@@ -18,8 +18,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as RangeAnswer;
 use quorate_proto::trace::Instrument as _;
 use quorate_proto::{
-    CallError, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp, TxnId, child_span,
-    pb,
+    CallError, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp, child_span, pb,
 };
 use quorate_txn::before_epochs::OLD_CALLS_LIVE;
 use quorate_txn::clock::NodeClock;
@@ -417,16 +416,6 @@ impl Node {
     fn differs(&self, request: &pb::JoinRequest) -> bool {
         let asked = request.max_clock_offset_us;
         asked != 0 && asked != self.identity.max_clock_offset_us
-    }
-
-    fn keep_locks(&self, request: &pb::KeepLocksRequest) -> Answer {
-        let owners = request.owner_ids.iter().filter_map(|id| TxnId::from_bytes(id));
-        let owners: Vec<TxnId> = owners.collect();
-        // Keepalives from or to a busy node are late (rule L9).
-        let sweeps = !self.raft().is_any_node_busy();
-        self.ranges.split_locks.keep(&owners, self.ranges.clock.monotonic());
-        self.ranges.replicas().iter().for_each(|replica| replica.keep_locks(&owners, sweeps));
-        Answer::KeepLocks(pb::KeepLocksResponse {})
     }
 
     /// Returns when no transaction of this node that uses an older catalog can commit any more:

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{NodeEpoch, Timestamp, pb};
 use quorate_txn::config::LOOKUP_WAIT;
@@ -42,6 +43,7 @@ impl Replica {
         let mut known = None;
         // Most commits take milliseconds, so only the gateway of an old one gets an inquiry.
         let mut may_inquire = txn.commit_start < self.node.clock.now().bound_before(LOOKUP_WAIT);
+        let mut inquiry = std::pin::pin!(Fuse::terminated());
         let mut is_denied = false;
         loop {
             let changed = self.changed.notified();
@@ -57,18 +59,21 @@ impl Replica {
                 return Ok(Answer::Lookup(answer));
             }
             if let Some(coordinator) = coordinator.filter(|_| std::mem::take(&mut may_inquire)) {
-                is_denied = !self.cluster()?.inquire(coordinator, &[txn.id]).await.is_empty();
-                continue;
+                let (cluster, ids) = (self.cluster()?, [txn.id]);
+                inquiry.set(async move { cluster.inquire(coordinator, &ids).await }.fuse());
             }
-            if now() >= until {
+            // The inquiry has its own limit. The verdict or the epoch's end may come first.
+            let is_inquiring = !inquiry.is_terminated();
+            if !is_inquiring && now() >= until {
                 return Ok(Answer::Lookup(answer));
             }
             // In any case the look-up is answered anew.
             tokio::select! {
                 biased;
+                denied = &mut inquiry => is_denied = !denied.is_empty(),
                 () = changed => {}
                 () = self.node.epochs.ended(coordinator.unwrap_or_default()) => {}
-                () = tokio::time::sleep_until(until.min(now() + holds_for)) => {}
+                () = tokio::time::sleep_until(until.min(now() + holds_for)), if !is_inquiring => {}
             }
         }
     }

@@ -20,6 +20,7 @@
 
 mod abandoned_txns;
 pub mod admin;
+mod before_epochs;
 mod behind;
 mod built_files;
 mod cached_pages;

@@ -117,8 +117,13 @@ impl Cluster for Around {
         }
     }
 
-    /// No gateway runs anything.
-    async fn inquire(&self, _: quorate_proto::NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
+    /// No gateway runs anything. That of node 3 never answers, and its epoch ends meanwhile.
+    async fn inquire(&self, epoch: quorate_proto::NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
+        if epoch.node == NodeId(3) {
+            let row = pb::EpochState { node_id: 3, ended: epoch.number, ..Default::default() };
+            self.0.upgrade().expect("it runs").epochs.learn(&[row]);
+            std::future::pending::<()>().await;
+        }
         ids.to_vec()
     }
 

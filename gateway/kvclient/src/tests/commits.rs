@@ -268,3 +268,31 @@ async fn what_a_dead_coordinator_left_is_finished_by_a_sweep() {
     assert_eq!((node.locks(), node.leftovers()), (0, Vec::new()));
     assert_eq!(read(&kv, "y").await, Some(Bytes::from("left")));
 }
+
+/// P11: however long a coordinator is silent, only the end of its epoch lets a sweep decide.
+#[tokio::test]
+async fn a_coordinator_lives_without_heartbeats_until_its_epoch_ends() {
+    let physical = TestClock::new();
+    let clock = node_clock(physical.clone());
+    let (node, kv) = cluster_of(clock.clone(), clock);
+    node.split(b"m");
+    read(&kv, "a").await;
+    read(&kv, "z").await;
+    let is_last = |body: &Body| matches!(body, Body::Prepare(last) if last.writes[0].key == "z");
+    node.hold_answers(Box::new(is_last));
+    let mut commit = Box::pin(write(&kv, &["a", "z"], "1"));
+    tokio::select! {
+        _ = &mut commit => panic!("its answer is held"),
+        () = until(|| node.locks() == 2) => {}
+    }
+    for _ in 0..2 {
+        physical.advance(TXN_TTL);
+        kv.clean_up(node.leftovers()).await;
+        assert_eq!(node.locks(), 2);
+    }
+    node.begin_next_epoch();
+    kv.clean_up(node.leftovers()).await;
+    assert_eq!(node.locks(), 0);
+    assert_eq!(read(&kv, "z").await, Some(Bytes::from("1")));
+    assert!(!node.log.lock().contains(&"heartbeat"));
+}

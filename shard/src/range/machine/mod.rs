@@ -38,7 +38,7 @@ use read_set::reads_untouched;
 use stored::{read_locks, read_refusals};
 use trust::Trust;
 
-use super::locks::grace_to_pb;
+use super::before_epochs::grace_to_pb;
 use super::metrics::RangeMetrics;
 use super::replica::{Core, Ranges, Replica, Waiter, span_of, version_of};
 use super::{errors, merge};

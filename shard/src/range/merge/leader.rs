@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 use super::apply::has_taken;
 use crate::engine::{Cf, EngineError, EngineSnapshot, KeySpan};
+use crate::range::before_epochs::grace_to_pb;
 use crate::range::config::MERGED_BYTES_MAX;
 use crate::range::errors::{self, Outcome};
-use crate::range::locks::grace_to_pb;
 use crate::range::metrics::RangeMetrics;
 use crate::range::replica::{Core, Replica, span_of, version_of};
 

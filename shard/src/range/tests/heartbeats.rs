@@ -46,3 +46,13 @@ async fn a_coordinator_expires_with_its_epoch_or_by_an_inquiry() {
     }
     drop(bench.dir);
 }
+
+#[tokio::test]
+async fn an_unanswered_inquiry_does_not_outlast_the_epoch() {
+    let bench = Bench::new(None).await;
+    let epoch = quorate_proto::NodeEpoch::new(NodeId(3), 7).to_pb();
+    let txn = Some(pb::TxnMeta { epoch, ..meta(1, "a", Timestamp(1)) });
+    let look = Ask::Lookup(pb::LookupRequest { push_to: 0, txn, wait_ms: 0 });
+    assert!(matches!(bench.send(look, CALL_TIMEOUT).await, Answer::Lookup(found) if found.expired));
+    drop(bench.dir);
+}
