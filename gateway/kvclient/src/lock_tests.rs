@@ -54,8 +54,7 @@ async fn a_lock_is_given_up_until_a_leader_has_heard_it() {
     next.lock(vec![Bytes::from("a")], nowait()).await.unwrap();
 }
 
-/// The owner's keepalives would renew the lock for ever. Time passes only at the gateway, so the
-/// lock does not expire.
+/// No inquiry would free the lock, because its owner still runs.
 #[tokio::test]
 async fn a_release_is_repeated_for_as_long_as_its_owner_lives() {
     let time = TestClock::new();
