@@ -330,7 +330,11 @@ impl<M: Machine> Driver<M> {
                     let kind = Kind::ClockSkew(pb::ClockSkew::default());
                     Some(pb::RangeError::new(kind, "this node's clock was off meanwhile"))
                 }
-                _ => crate::deadlines::refusal(self.kv.sender(), body),
+                _ => crate::deadlines::refusal(
+                    &**self.kv.sender().connector(),
+                    self.kv.clock(),
+                    body,
+                ),
             };
             let Some(error) = error else { return true };
             refused.push(Input::Reply(*call, pb::range_response::Body::Error(error)));

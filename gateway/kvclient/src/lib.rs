@@ -7,7 +7,8 @@
 //!   timestamp.
 //! * `certainty`: snapshots without uncertainty; `clock_rounds`: the clocks of all gateways.
 //! * [`buffer`], [`reads`]: its writes and its reads.
-//! * [`intent`]: the input of its commit; `deadlines`: ties that to the node's epoch.
+//! * [`intent`]: the input of its commit; `deadlines`: ties that to the node's epoch;
+//!   `valid_epoch`: waits for one.
 //! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
 //! * [`large`]: the commit in parts of a large transaction, and how readers get past it.
 //! * [`prepared`]: the transactions that clients prepare.
@@ -87,6 +88,7 @@ pub mod txn;
 mod unbroken;
 mod unlocking;
 mod unseen;
+mod valid_epoch;
 mod write_snapshot;
 mod written;
 

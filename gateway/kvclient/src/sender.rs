@@ -485,7 +485,7 @@ impl Sender {
         // A replica that is asked instead of an unresponsive leader may be able to reach it.
         let relay = routes.iter().any(|route| ![0, node.0].contains(&route.leader_node_id));
         let mut call = pb::Call { relay, ..self.call_of(requests, None, timeout) };
-        if crate::deadlines::stamp(self, &mut call).is_err() {
+        if crate::deadlines::stamp(&*self.connector, self.clock(), &mut call).is_err() {
             routes.iter().for_each(|route| self.health.count_silent(route));
             return vec![Err(lost(false, "this node's epoch is not valid")); routes.len()];
         }

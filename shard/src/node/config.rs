@@ -68,6 +68,8 @@ pub const FLOORS_EVERY: Duration = Duration::from_secs(10);
 /// Commands by which a range drops records each time: some 3,000 transactions a second. Each
 /// command looks at all records of the last seconds once more.
 pub const DROPS_MAX: usize = 8;
+/// Fewer records than these are worth no entry. They go when the safe point rises.
+pub const DROPPED_RECORDS_MIN: usize = 64;
 /// How long a node's report of its running transactions stays valid: a frozen or partitioned node
 /// may come back.
 pub const READERS_REMEMBERED: Duration = Duration::from_secs(60);

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_proto::{NodeId, RangeId, Timestamp};
-use quorate_txn::config::{READERS_HOLD_MAX, TXN_FLOOR_LAG};
+use quorate_txn::config::{READERS_HOLD_MAX, SAFE_POINT_LAG, TXN_FLOOR_LAG};
 use quorate_txn::injected_bugs::Bug;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::config::{DROPS_MAX, RANGES_AT_ONCE, READERS_REMEMBERED, STEP_TIMEOUT};
+use super::config::{
+    DROPPED_RECORDS_MIN, DROPS_MAX, RANGES_AT_ONCE, READERS_REMEMBERED, STEP_TIMEOUT,
+};
 use super::offsets::Seen;
 use super::{Node, runtime};
 use crate::engine::KeySpan;
@@ -33,7 +35,7 @@ pub(super) struct Activity {
 
 impl Node {
     /// Raising floors takes an entry, which wakes the range. So that is done only if it frees
-    /// records or old versions, or if the range is being written anyway.
+    /// many records or old versions, or if the range is being written anyway.
     pub(super) async fn raise_floors(&self, activity: &mut HashMap<RangeId, Activity>) {
         let now = self.ranges.clock.now();
         let (windows, oldest_read) = (self.windows(), self.oldest_read());
@@ -139,14 +141,21 @@ impl Node {
         self.given_up(span, self.windows().as_deref(), now, self.oldest_read())
     }
 
-    /// Each replica, and whether it has records below its floor or this one.
+    /// Each replica, and whether its records call for an entry that raises the floor to this one.
     async fn with_droppable_records(
         &self,
         replicas: Vec<Arc<Replica>>,
         floor: Timestamp,
     ) -> Vec<(Arc<Replica>, bool)> {
-        let judge =
-            move |replica: Arc<Replica>| (replica.clone(), replica.has_droppable_records(floor));
+        let judge = move |replica: Arc<Replica>| {
+            let is_due = match replica.droppable_records(floor, DROPPED_RECORDS_MIN) {
+                0 => false,
+                DROPPED_RECORDS_MIN => true,
+                // A long GC window, or a reader, may hold the safe point back.
+                _ => replica.droppable_records(floor.bound_before(SAFE_POINT_LAG), 1) > 0,
+            };
+            (replica, is_due)
+        };
         let look = move || replicas.into_iter().map(judge).collect();
         runtime::blocking(self.config.workers_as_tasks, look).await.unwrap_or_default()
     }

@@ -409,19 +409,19 @@ impl Replica {
         self.applied(waiter, deadline).await
     }
 
-    /// Whether there are records below the transaction floor, if that rose to this timestamp.
-    pub(crate) fn has_droppable_records(&self, raised_to: Timestamp) -> bool {
+    /// Counts the records below the transaction floor up to a limit, if it rose to this timestamp.
+    pub(crate) fn droppable_records(&self, raised_to: Timestamp, limit: usize) -> usize {
         let (floor, bounds) = {
             let core = self.core.lock();
             (floors_of(&core.state).txn_floor.max(raised_to), span_of(&core.descriptor()))
         };
         let snapshot = self.node.engine.snapshot();
-        let found = EngineView::new(&*snapshot, bounds).droppable_records(floor, 1);
+        let found = EngineView::new(&*snapshot, bounds).droppable_records(floor, limit);
         match found {
-            Ok(found) => !found.is_empty(),
+            Ok(found) => found.len(),
             Err(error) => {
                 tracing::warn!(%error, "records cannot be read");
-                false
+                0
             }
         }
     }

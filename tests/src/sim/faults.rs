@@ -192,7 +192,8 @@ impl Faults {
     /// third is still bound to that one, or else has lost it earlier. A crash would not do, because
     /// the next start waits for its clock bound (rule T3).
     async fn restart_behind_a_cut(&mut self, cuts_all: bool) {
-        let (restarted, far) = (self.draw_machine(), self.draw_machine().number);
+        let restarted = self.draw_machine();
+        let far = self.draw_machine().number;
         let Some(life) = restarted.life().filter(|life| life.machine != far) else { return };
         let both_ways = |one| [(one, far), (far, one)];
         if cuts_all {

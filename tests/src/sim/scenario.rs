@@ -166,9 +166,9 @@ pub enum Lag {
 /// How a gateway fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// Its epoch expires, after the deadlines of its commits.
+    /// The epoch expires, after the deadlines of its commits.
     Pause,
-    /// It stops cleanly, and ends its epoch before those deadlines.
+    /// The gateway stops cleanly, and ends its epoch before those deadlines.
     Stop,
 }
 

@@ -24,7 +24,7 @@ use crate::{KvClient, Txn, runtime};
 pub(super) struct Removals {
     pub running: Arc<Releases>,
     waiting: Mutex<Vec<Removal>>,
-    /// Whoever has the turn removes all that wait: a session may release thousands at once.
+    /// The task that has the turn removes all that wait: a session may release thousands at once.
     turn: tokio::sync::Mutex<()>,
 }
 

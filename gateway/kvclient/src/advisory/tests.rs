@@ -241,7 +241,8 @@ async fn concurrent_grants_conflict_exactly_if_their_modes_do() {
     for (one, other) in [(Share, Share), (Share, Update), (Update, Share), (Update, Update)] {
         let bench = Bench::new();
         let kv = bench.in_epoch(1, 10);
-        let (epoch, who) = (kv.epochs().newest(), pb::LockOwner::default());
+        let epoch = kv.epochs().newest();
+        let who = pb::LockOwner::default();
         let grants = [(); 2].map(|()| Grant::new(&kv, &key(), &Arc::default()));
         let (asked, mut reads) = tokio::sync::watch::channel(0);
         bench.node.hold_answers(Box::new(move |_| {

@@ -5,13 +5,14 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use quorate_txn::apply::Mutation;
-use quorate_txn::config::RECORDS_DROPPED_MAX;
+use quorate_txn::config::{RECORDS_DROPPED_MAX, TXN_FLOOR_LAG};
 use quorate_txn::state::{Record, RecordState};
 
 use super::*;
 use crate::engine::Batch;
 use crate::mvcc::apply_mutations;
 use crate::node::GatewayHook;
+use crate::node::config::DROPPED_RECORDS_MIN;
 
 /// A gateway with one transaction that reads at a fixed timestamp.
 #[derive(Default)]
@@ -90,14 +91,14 @@ async fn records_below_the_floor_go_however_many_there_are() {
     let mut activity = HashMap::new();
     leader.raise_floors(&mut activity).await;
     assert!(replica.state().txn_floor > 1);
-    assert!(!replica.has_droppable_records(Timestamp::ZERO));
+    assert_eq!(replica.droppable_records(Timestamp::ZERO, 1), 0);
     // What is left over for whatever reason goes later, also from a range that is idle.
     batch.clear();
     apply_mutations(&records[..1], 1, &mut batch);
     engine.write(&batch).expect("in memory");
-    assert!(replica.has_droppable_records(Timestamp::ZERO));
+    assert_eq!(replica.droppable_records(Timestamp::ZERO, 1), 1);
     leader.raise_floors(&mut activity).await;
-    assert!(!replica.has_droppable_records(Timestamp::ZERO));
+    assert_eq!(replica.droppable_records(Timestamp::ZERO, 1), 0);
     cluster.stop().await;
 }
 
@@ -118,5 +119,30 @@ async fn a_single_write_costs_no_entry_for_the_floors_but_steady_ones_do() {
     for (writes, rises) in [(1, false), (1, false), (0, false), (1, false), (1, true)] {
         assert_eq!(rises_after(writes).await, rises);
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_few_records_cost_no_entry() {
+    let cluster = Cluster::start(1).await;
+    let leader = cluster.serving(FIRST_DB_RANGE).await;
+    let replica = leader.ranges().replica(FIRST_DB_RANGE).expect("it leads");
+    cluster.commit(&key("k"), b"v").await.expect("committed");
+    let before = replica.state().txn_floor;
+    let started = leader.clock().now().bound_before(2 * TXN_FLOOR_LAG);
+    let record = Record::new(RecordState::Aborted, started);
+    for count in 1..=DROPPED_RECORDS_MIN {
+        let id = TxnId(1_000_000 + count as u128);
+        let put = Mutation::PutRecord { key: key("k").into(), id, record: record.clone() };
+        let mut batch = Batch::new();
+        apply_mutations(&[put], 1, &mut batch);
+        leader.ranges().engine.write(&batch).expect("in memory");
+        if count == DROPPED_RECORDS_MIN - 1 {
+            leader.raise_floors(&mut HashMap::new()).await;
+            assert_eq!(replica.state().txn_floor, before);
+        }
+    }
+    leader.raise_floors(&mut HashMap::new()).await;
+    assert!(replica.state().txn_floor > before);
     cluster.stop().await;
 }

@@ -177,7 +177,7 @@ fn a_second_process_outwaits_the_lease_of_the_first() {
     }
 }
 
-/// The third replica is released by the transfer, and hears of the winner only much later.
+/// The third replica is released by the transfer, and learns of the winner only much later.
 #[test]
 fn a_voter_leaves_the_winner_time_to_announce_itself() {
     for seed in 0..4 {

@@ -70,7 +70,8 @@ impl Register {
         for (replica, peer) in right.replicas.iter_mut().zip(peers) {
             replica.peer_id = peer;
         }
-        let (descriptor, format) = (Some(right), state.format);
+        let descriptor = Some(right);
+        let format = state.format;
         let right = Box::new(pb::RangeState { descriptor, format, ..Default::default() });
         let given = Handover { max_read_ts: Timestamp(77), clock: Timestamp(1) };
         Effect::Split { right, handover: self.leads.then_some(given) }
