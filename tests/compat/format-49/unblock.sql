@@ -1,0 +1,1 @@
+COMMIT PREPARED 'payment';
