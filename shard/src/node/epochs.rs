@@ -201,9 +201,12 @@ impl Node {
         }
         if let Step::Begin(begin) = step {
             // Rules N1 and N4: an older copy of a folder must not end the epoch of the original.
-            if self.membership.is_removed(node)
-                || !self.incarnations.observe_frame(node, begin.life)
-            {
+            // What a node has recorded of itself, as its own seed, may be of an earlier start.
+            let is_admitted = match node == self.id() {
+                true => begin.life.is_some_and(|of| of.nonce == self.incarnations.current().nonce),
+                false => self.incarnations.observe_frame(node, begin.life),
+            };
+            if self.membership.is_removed(node) || !is_admitted {
                 return Err(errors::unavailable(format!("this start of {node} is not admitted")));
             }
         }

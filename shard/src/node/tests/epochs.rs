@@ -51,6 +51,19 @@ async fn the_grantor_ends_a_silent_epoch_before_it_hands_over() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_grantor_that_has_pinged_itself_begins_an_epoch_after_its_restart() {
+    let mut cluster = Cluster::start(1).await;
+    let node = cluster.nodes[0].take().expect("it runs");
+    let first = valid_epoch(node.epochs()).await;
+    node.ping(node.id()).await.expect("it answers");
+    node.shutdown().await;
+    drop(node);
+    cluster.open(0, Start::Restart).await;
+    assert!(valid_epoch(cluster.any().epochs()).await > first);
+    cluster.stop().await;
+}
+
 /// E8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rounds_bring_later_deadlines_to_every_node() {
