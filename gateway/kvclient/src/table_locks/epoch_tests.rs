@@ -38,11 +38,16 @@ struct Peer {
     epochs: Arc<Epochs>,
     is_cut_off: AtomicBool,
     inquiries: AtomicUsize,
+    /// Locked while the node answers nothing.
+    turn: tokio::sync::Mutex<()>,
+    calls: AtomicUsize,
 }
 
 #[async_trait]
 impl NodeService for Peer {
     async fn call(&self, call: pb::Call) -> Result<pb::Reply, CallError> {
+        self.calls.fetch_add(1, Ordering::SeqCst);
+        drop(self.turn.lock().await);
         let request = call.node.and_then(|node| node.body);
         let is_inquiry = matches!(request, Some(Ask::Inquire(_)));
         self.inquiries.fetch_add(is_inquiry.into(), Ordering::SeqCst);
@@ -150,7 +155,13 @@ impl Pair {
         let clock = node_clock(physical.clone());
         let [epochs, there] = [HERE, THERE].map(|node| Epochs::new(node, || Duration::ZERO));
         let storage = FakeNode::new(clock.clone(), Arc::new(Names));
-        let peer = Arc::new(Peer { epochs: there, is_cut_off: false.into(), inquiries: 0.into() });
+        let peer = Arc::new(Peer {
+            epochs: there,
+            is_cut_off: false.into(),
+            inquiries: 0.into(),
+            turn: Default::default(),
+            calls: 0.into(),
+        });
         let refreshes = AtomicUsize::new(0);
         let pair = Arc::new(Self { physical, storage, epochs, peer, refreshes });
         let sender = Sender::new(pair.clone(), clock, Bytes::new());
@@ -226,6 +237,20 @@ async fn a_lock_whose_release_was_lost_ends_when_its_gateway_denies_it() {
     until(|| kv.table_locks.list(false).is_empty()).await;
     assert!(kv.has_lease(&lease).await.unwrap());
     assert_eq!(pair.refreshes.load(Ordering::SeqCst), 1);
+}
+
+/// A node with a hung disk takes calls, and so does one that is starting.
+#[tokio::test]
+async fn a_release_does_not_wait_for_a_node_whose_epoch_has_ended() {
+    let (pair, kv) = Pair::start();
+    let locks = TableLocks::in_background(&kv);
+    locks.lock(&[LOCK], &StatementInfo::default()).await.unwrap();
+    let _hangs = pair.peer.turn.lock().await;
+    pair.epochs.learn(&[row(THERE, 10, 10)]);
+    let calls = pair.peer.calls.load(Ordering::SeqCst);
+    locks.release();
+    until(|| pair.peer.calls.load(Ordering::SeqCst) > calls).await;
+    assert!(!kv.releases.is_any());
 }
 
 /// The other node restarts: first this one does not know that, and then it knows of no fence.

@@ -172,8 +172,10 @@ impl Owner {
         }
         let (kv, request) = (self.kv.clone(), pb::TableLocksRequest { delta, ..self.list() });
         runtime::spawn_if_running(async move {
-            let (silent, others): (Vec<_>, Vec<_>) =
-                nodes.into_iter().partition(|node| kv.lock_owners.silent.is(*node));
+            let is_silent = |node: &NodeId| {
+                kv.lock_owners.silent.is(*node) || kv.sender().health.is_suspect(*node)
+            };
+            let (silent, others): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_silent);
             let send = |nodes: Vec<NodeId>| {
                 let one = |node| send(&kv, node, request.clone(), TABLE_LOCK_CALL_MARGIN);
                 join_all(nodes.into_iter().map(one))
