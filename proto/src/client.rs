@@ -234,7 +234,11 @@ fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
 }
 
 async fn link_to(addr: String) -> io::Result<TokioIo<tls::Link>> {
-    tls::link::to_node(&addr, tls::node_certs()).await.map(TokioIo::new)
+    let link = tls::link::to_node(&addr, tls::node_certs()).await?;
+    // Otherwise the system goes on sending what a connection held when it was given up, and old
+    // rounds make a node that is cut off look alive.
+    link.tcp().set_zero_linger()?;
+    Ok(TokioIo::new(link))
 }
 
 /// Batches the calls that are queued when the connection is ready into one frame, up to a size
@@ -286,6 +290,17 @@ mod tests {
         let outcomes = outcomes.await;
         assert!(matches!(outcomes[0], Err(CallError::Unreachable { .. })), "{outcomes:?}");
         assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]), "{outcomes:?}");
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_is_given_up_is_reset() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let addr = listener.local_addr().expect("an address").to_string();
+        let link = link_to(addr).await.expect("it connects");
+        let (mut accepted, _) = listener.accept().await.expect("it has connected");
+        drop(link);
+        let read = tokio::io::AsyncReadExt::read(&mut accepted, &mut [0]).await;
+        assert_eq!(read.map_err(|error| error.kind()), Err(io::ErrorKind::ConnectionReset));
     }
 
     #[tokio::test]

@@ -282,8 +282,8 @@ impl Epochs {
     /// The latest deadline that an epoch of any node is known to have got, or zero (rule E8).
     pub fn latest_deadline(&self, epoch: NodeEpoch) -> Timestamp {
         let known = self.known();
-        let own = (known.held.epoch, known.held.admit_until);
-        let (of, deadline) = known.deadlines.get(&epoch.node).copied().unwrap_or(own);
+        let here = (known.held.epoch, known.held.admit_until);
+        let (of, deadline) = known.deadlines.get(&epoch.node).copied().unwrap_or(here);
         if of == epoch { deadline } else { Timestamp::ZERO }
     }
 

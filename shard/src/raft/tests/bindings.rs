@@ -117,7 +117,7 @@ fn a_range_that_gets_epochs_keeps_its_leader_and_stops_its_heartbeats() {
 /// The followers restart behind a cut, while the leader still trusts their promises.
 #[test]
 fn restarted_followers_keep_their_promises() {
-    for seed in 0..4 {
+    for seed in 0..12 {
         let (mut cluster, old, followers) = at_rest(seed);
         for node in followers {
             cluster.router.cut(NodeId(old), NodeId(node));
@@ -160,7 +160,7 @@ fn an_old_lease_does_not_return() {
 /// A second process of the leader's node waits for long, and is admitted while the first one leads.
 #[test]
 fn a_second_process_outwaits_the_lease_of_the_first() {
-    for seed in 0..4 {
+    for seed in 0..12 {
         let (mut cluster, leader, followers) = at_rest(seed);
         let first = cluster.swap_process(leader, None).unwrap();
         let lease = first.handle().group(RANGE).unwrap();

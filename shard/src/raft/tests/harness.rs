@@ -381,6 +381,10 @@ impl Cluster {
         };
         node.driver = Some(Driver::open(config, deps).unwrap());
         node.handle().note_folder_format(self.format);
+        let members = Vec::from_iter(self.nodes.values().map(|node| node.id));
+        for driver in self.nodes.values().flat_map(|node| &node.driver) {
+            driver.handle().set_members(&members);
+        }
     }
 
     /// Gives a node's place in the network to another process, and returns the one that had it.
