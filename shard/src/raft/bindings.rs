@@ -221,7 +221,8 @@ impl Group {
 impl Worker {
     /// Handles a release.
     pub(super) fn on_release(&mut self, envelope: &pb::RaftMessage, now: Duration) {
-        let (range, term) = (RangeId(envelope.range_id), envelope.released_term);
+        let range = RangeId(envelope.range_id);
+        let term = envelope.released_term;
         let from = envelope.from.unwrap_or_default().peer_id;
         if self.groups.get(&range).is_some_and(|group| group.is_released_by(from, term)) {
             self.wake(range, now);
@@ -235,7 +236,8 @@ impl Worker {
     /// Answers a follower's question. The receiver has led that term, so if it does not lead it
     /// now, it never will again. Another process of its node might, until this one is admitted.
     pub(super) fn on_question(&mut self, envelope: &pb::RaftMessage, now: Duration) {
-        let (range, term) = (RangeId(envelope.range_id), envelope.released_term);
+        let range = RangeId(envelope.range_id);
+        let term = envelope.released_term;
         let from = envelope.from.unwrap_or_default();
         let takes_part = self.groups.get(&range).is_none_or(|group| group.shared.takes_part());
         let lead = self.groups.get_mut(&range).and_then(|group| group.lead.as_mut());

@@ -18,6 +18,7 @@ use rand::seq::IndexedRandom as _;
 
 use super::bank::Bank;
 use super::clock::OFFSET_MAX;
+use super::filter::Filter;
 use super::machine::{Machine, Up};
 use super::net::{Net, Weather};
 use super::scenario::Fault;
@@ -188,24 +189,24 @@ impl Faults {
         self.cut_for(others.flat_map(|other| [(one, other), (other, one)]).collect(), cut_ms);
     }
 
-    /// Rule E5: a node restarts, and has lost its link to another when it looks for votes. The
-    /// third is still bound to that one, or else has lost it earlier. A crash would not do, because
-    /// the next start waits for its clock bound (rule T3).
+    /// Rule E5: a node restarts, and gets no frames of another when it looks for votes. The third
+    /// is still bound to that one, or else has lost it earlier. After a crash or behind a whole
+    /// cut, the start would wait for longer than any promise (rules T3 and N1).
     async fn restart_behind_a_cut(&mut self, cuts_all: bool) {
-        let restarted = self.draw_machine();
-        let far = self.draw_machine().number;
+        let (restarted, far) = (self.draw_machine(), self.draw_machine().number);
         let Some(life) = restarted.life().filter(|life| life.machine != far) else { return };
-        let both_ways = |one| [(one, far), (far, one)];
         if cuts_all {
             let others = self.machines.iter().map(|machine| machine.number);
             let others = others.filter(|other| ![far, life.machine].contains(other));
-            self.cut_for(others.flat_map(both_ways).collect(), CUT_LONG_MS);
+            self.cut_for(others.flat_map(|one| [(one, far), (far, one)]).collect(), CUT_LONG_MS);
             runtime::pause(CALM).await;
         }
         life.leave.cancel();
         life.over.cancelled().await;
-        self.cut_for(both_ways(life.machine).into(), CUT_LONG_MS / 2);
-        runtime::pause(2 * CALM).await;
+        self.net.set_filter(Some(Filter::Frames { between: [life.machine, far] }));
+        runtime::pause(CALM).await;
+        self.net.set_filter(None);
+        runtime::pause(CALM).await;
     }
 
     /// Cuts one link, or all of a machine, for longer than the leases of locks last.

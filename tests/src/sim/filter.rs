@@ -1,4 +1,4 @@
-//! Faults of the network that concern only one range.
+//! Faults of the network that concern only some of the messages on a link.
 
 use protobuf::Message as _;
 use quorate_proto::pb;
@@ -11,6 +11,8 @@ pub(super) enum Filter {
     Calls { from: usize, range: u64 },
     /// Appends with entries are lost, except those to the machine that is spared.
     Entries { range: u64, spared: Option<usize> },
+    /// The frames between two machines are lost, and their calls pass.
+    Frames { between: [usize; 2] },
     /// The calls that would raise the floor are lost.
     Floors { range: u64 },
 }
@@ -29,6 +31,10 @@ impl Filter {
         let Self::Floors { range } = self else { return false };
         requests_to(range, call)
             .any(|request| matches!(request.body, Some(pb::range_request::Body::RaiseSafePoint(_))))
+    }
+
+    pub(super) fn loses_frames(self, link: [usize; 2]) -> bool {
+        matches!(self, Self::Frames { between } if link.iter().all(|end| between.contains(end)))
     }
 
     pub(super) fn loses_message(self, envelope: &pb::RaftMessage, to: usize) -> bool {

@@ -583,6 +583,9 @@ impl RaftTransport for Frames {
         let mut inner = self.0.net.inner.lock();
         let Some(to) = inner.machine_of.get(&node).copied() else { return };
         if let Some(filter) = inner.filter {
+            if filter.loses_frames([from, to]) {
+                return;
+            }
             frame.messages.retain(|message| !filter.loses_message(message, to));
         }
         let lost = inner.loses() || inner.cut.contains(&(from, to));

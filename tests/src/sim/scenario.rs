@@ -75,7 +75,7 @@ pub enum Fault {
     CutOff,
     /// A machine is cut off until just after the others have elected leaders.
     BriefCutOff,
-    /// A node restarts, and loses one link meanwhile.
+    /// A node restarts, and one of its links carries no frames afterwards.
     RestartBehindACut,
     /// The same, and that link is the last one of the machine at its other end.
     RestartBehindAllCuts,
@@ -136,9 +136,9 @@ pub enum Script {
     LargeRow,
     /// A leader is cut off, and its successor's clock is behind.
     LaggingSuccessor,
-    /// A reference table is written while a gateway is cut off.
+    /// A reference table and a view change while a gateway is cut off.
     StaleCopy,
-    /// A gateway is cut off before it hears that its commit has succeeded.
+    /// A gateway is cut off before it learns that its commit has succeeded.
     LostAnswer,
     /// A gateway is cut off while it holds a row lock.
     HeldRow,

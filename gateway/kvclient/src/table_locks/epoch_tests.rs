@@ -284,7 +284,8 @@ async fn a_grant_names_the_epoch_that_began_while_it_was_awaited() {
     let (pair, kv) = Pair::before_epochs();
     kv.table_locks.wait_for_earlier_commits(4 * LONG);
     let owner = Some(pb::LockOwner { session: SESSION, ..Default::default() });
-    let (wanted, wait_ms) = (locks_to_pb(&[LOCK]), u32::MAX);
+    let wanted = locks_to_pb(&[LOCK]);
+    let wait_ms = u32::MAX;
     let request = pb::TableLocksRequest { owner, wanted, wait_ms, ..Default::default() };
     let mut answer = Box::pin(kv.answer_table_locks(&request));
     assert!(futures::poll!(&mut answer).is_pending());

@@ -204,6 +204,9 @@ impl Executor {
 
     /// Takes the relations of a plan. Returns `false` if its statement must be planned again.
     async fn enter_plan(&mut self, plan: &Prepared, of: &Statement) -> Result<bool, SqlError> {
+        if self.txn.is_unconfirmed(plan) && Box::pin(self.txn.renew_catalog()).await? {
+            return Ok(false);
+        }
         Ok(!self.txn.use_newest_code(plan)
             && self.txn.enter(&plan.demands.relations, (&self.settings, &of.text)).await?)
     }

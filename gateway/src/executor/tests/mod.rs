@@ -431,9 +431,32 @@ async fn a_gateway_that_was_not_told_of_a_change_does_not_read_by_what_it_knew()
     assert_eq!(state_of(&mut reader, by_index).await, SqlState::CANNOT_CONNECT_NOW);
     assert_eq!(value(&mut reader, "SELECT 7").await, Ok(Some("7".into())), "no table is read");
     node.set_fault(None);
-    // The first attempt was planned with the old catalog; a session would retry it.
-    assert_eq!(state_of(&mut reader, by_index).await, SqlState::SERIALIZATION_FAILURE);
     assert_eq!(value(&mut reader, by_index).await, Ok(Some("42".into())));
+}
+
+/// E7: such a statement takes no snapshot.
+#[tokio::test]
+async fn a_statement_that_reads_no_key_uses_no_outdated_definition() {
+    let (_, clock, node, cut_off) = indexed().await;
+    let define = |result| {
+        format!(
+            "CREATE OR REPLACE VIEW v AS SELECT {result} AS n; \
+             CREATE OR REPLACE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT {result}'"
+        )
+    };
+    let mut reader = session(&cut_off);
+    let mut other = session(&self::gateway(&node, &clock));
+    run(&mut reader, &define(0)).await.unwrap();
+    for (result, query) in [(1, "SELECT n FROM v"), (2, "SELECT f()")] {
+        run(&mut reader, query).await.unwrap();
+        run(&mut other, &define(result)).await.unwrap();
+        node.epochs.lapse();
+        assert_eq!(value(&mut reader, "SELECT 7").await, Ok(Some("7".into())));
+        let mut answer = Box::pin(value(&mut reader, query));
+        assert!(futures::poll!(answer.as_mut()).is_pending(), "{query}");
+        node.begin_next_epoch();
+        assert_eq!(answer.await, Ok(Some(result.to_string())), "{query}");
+    }
 }
 
 /// Earlier statements of the same text belong to the block, which reports a duplicate key at once

@@ -418,16 +418,37 @@ impl Transaction {
         }
     }
 
+    /// Whether a plan depends on users' definitions while the copy of the catalog is not valid
+    /// (rule E7). It may read no key, and then no snapshot checks that.
+    pub(crate) fn is_unconfirmed(&self, plan: &Prepared) -> bool {
+        let depends = |open: &Open| {
+            let known = &open.schema.view.base.catalog;
+            let mut used = plan.demands.relations.iter();
+            may_use_code(plan, known)
+                || open.txn.takes_snapshot() && used.any(|(id, _)| known.table_by_id(*id).is_some())
+        };
+        !self.store.is_fresh()
+            && self.open().is_some_and(|open| open.txn.as_of().is_none() && depends(open))
+    }
+
+    /// Reads the catalog again. Returns whether the statement must be planned again.
+    ///
+    /// # Errors
+    /// `57P03` if this node gets no valid copy.
+    pub(crate) async fn renew_catalog(&mut self) -> Result<bool, SqlError> {
+        self.store.refresh().await?;
+        let before = self.catalog();
+        self.use_newest_catalog();
+        Ok(!Arc::ptr_eq(&before, &self.catalog()))
+    }
+
     /// Switches to the newest catalog if a plan may use a view or a routine, and one has changed:
     /// they lend the rights of their owners. Returns whether the statement must be planned again.
     pub(crate) fn use_newest_code(&mut self, plan: &Prepared) -> bool {
         let behind = self.open().filter(|open| !self.store.is_current(&open.schema.view.base));
         let has_old_code = |open: &Open| {
             let known = &open.schema.view.base.catalog;
-            let mut used = plan.demands.needs.iter().map(|need| need.relation);
-            let is_code = |id| known.view_by_id(id).is_some() || known.routine_by_id(id).is_some();
-            (plan.may_call_routines() || used.any(is_code))
-                && known.has_other_code_than(&self.store.current())
+            may_use_code(plan, known) && known.has_other_code_than(&self.store.current())
         };
         if !behind.is_some_and(has_old_code) {
             return false;
@@ -562,4 +583,10 @@ fn ends_transaction(statement: &Statement) -> bool {
             | StatementKind::Rollback(_)
             | StatementKind::RollbackTo(_)
     )
+}
+
+/// Whether a plan may use a view or a routine of a catalog.
+fn may_use_code(plan: &Prepared, catalog: &CatalogSnapshot) -> bool {
+    let is_code = |id| catalog.view_by_id(id).is_some() || catalog.routine_by_id(id).is_some();
+    plan.may_call_routines() || plan.demands.needs.iter().any(|need| is_code(need.relation))
 }

@@ -13,6 +13,8 @@ use crate::sim::runtime;
 
 /// A node that serves by itself answers within this time.
 const MOMENT: Duration = Duration::from_millis(10);
+/// Just longer than an epoch, so that a commit is still being repeated afterwards.
+const EPOCH_CUT_MS: u64 = 3_000;
 
 impl Faults {
     /// The leader's clock is ahead, and that of its successor behind. The successor's first write
@@ -50,29 +52,35 @@ impl Faults {
         Ok(())
     }
 
-    /// The copy of a reference table needs no range, so only the gateway's epoch ends its use.
-    pub(super) async fn write_copied_row_behind_cut(&self) -> Result<(), Stuck> {
+    /// The copy of a reference table and a view of constants need no range, so only the gateway's
+    /// epoch ends their use.
+    pub(super) async fn change_copies_behind_cut(&self) -> Result<(), Stuck> {
         let table = new_name();
         let create = format!("CREATE TABLE {table} (n int PRIMARY KEY) WITH (reference = true)");
-        let read = format!("SELECT n FROM {table} WHERE n = 1");
+        let define = |n| format!("CREATE OR REPLACE VIEW {table}_view AS SELECT {n} AS n");
+        let reads = [format!("SELECT n FROM {table} WHERE n = 1"), format!("TABLE {table}_view")];
         let mut owner = self.connect(1)?;
-        let mut reader = self.connect(3)?;
-        owner.query(&create).await?;
-        owner.query(&format!("INSERT INTO {table} VALUES (1)")).await?;
+        for sql in [create, format!("INSERT INTO {table} VALUES (1)"), define(1)] {
+            owner.query(&sql).await?;
+        }
         let gateway = self.machines[2].up().ok_or(Failed::Broken)?.gateway;
         while gateway.kv().copies.reads.load(Ordering::Relaxed) == 0 {
             runtime::pause(AFTERMATH).await;
-            reader.query(&read).await?;
+            self.connect(3)?.query(&reads[0]).await?;
         }
         self.isolate(3, LONG_CUT_MS);
         owner.query(&format!("DELETE FROM {table}")).await?;
-        if reader.query(&read).await.is_ok_and(|rows| !rows.is_empty()) {
-            self.trace.violation(format_args!("m3 serves a row of {table} after its deletion"));
+        owner.query(&define(2)).await?;
+        for read in reads {
+            let answer = runtime::within(MOMENT, self.connect(3)?.query(&read)).await;
+            if matches!(answer, Some(Ok(rows)) if rows == [[Some(1)]]) {
+                self.trace.violation(format_args!("m3 answers {read} as before the change"));
+            }
         }
         Ok(())
     }
 
-    /// A commit is admitted, and its gateway hears nothing until its epoch has ended.
+    /// A commit is admitted, and its gateway gets no answer until its epoch has ended.
     pub(super) async fn lose_answer_to_commit(&self) -> Result<(), Stuck> {
         let (table, range) = self.table_at_second().await?;
         let mut writer = self.connect(3)?;
@@ -81,7 +89,7 @@ impl Faults {
         self.net.set_filter(Some(Filter::Entries { range, spared: None }));
         let cut = async {
             runtime::pause(AFTERMATH / 2).await;
-            self.isolate(3, LONG_CUT_MS);
+            self.isolate(3, EPOCH_CUT_MS);
             self.net.set_filter(None);
         };
         let (outcome, ()) = futures::join!(writer.query("COMMIT"), cut);

@@ -20,7 +20,7 @@ use super::{runtime, system};
 const REPORT_TIME: Duration = Duration::from_secs(3);
 /// Longer than an election, and shorter than an epoch.
 const BRIEF_CUT_MS: u64 = 1_600;
-/// Longer than a schema change beside a silent node, and shorter than the attempts of a commit.
+/// Longer than a schema change beside a silent node.
 const LONG_CUT_MS: u64 = 6_000;
 /// The nodes have found each other again by then.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ impl Faults {
                 Script::LateCommit(lag, exit) => self.add_check_beside_commit(lag, exit).await,
                 Script::LargeRow => self.write_large_row().await,
                 Script::LaggingSuccessor => self.write_below_last_read().await,
-                Script::StaleCopy => self.write_copied_row_behind_cut().await,
+                Script::StaleCopy => self.change_copies_behind_cut().await,
                 Script::LostAnswer => self.lose_answer_to_commit().await,
                 Script::HeldRow => self.wait_for_row_behind_cuts().await,
                 Script::LostRow => self.take_row_from_new_leader().await,
