@@ -234,7 +234,7 @@ async fn opens(format: &Path) {
     assert!(demo.terminate().success());
 }
 
-async fn databases(demo: &Demo) -> Vec<Client> {
+pub async fn databases(demo: &Demo) -> Vec<Client> {
     let first = connect(demo.url()).await.expect("it answers");
     let (server, _) = demo.url().rsplit_once('/').expect("the URL names a database");
     let names = "SELECT datname FROM pg_database WHERE NOT datistemplate ORDER BY 1";

@@ -9,7 +9,8 @@ use quorate_tests::postgres::program;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::{bank, permit, root};
 
-use crate::compat::unpacked;
+use crate::compat::{databases, unpacked};
+use crate::groups::text;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -18,14 +19,15 @@ async fn upgraded(name: &str) -> (Demo, tempfile::TempDir) {
     let format = root().join("tests/compat").join(name);
     let folder = unpacked(&format.join("data.tar.gz"));
     let demo = crate::compat::upgraded(&format, folder.path());
+    for client in databases(&demo).await {
+        wait_until_async("the indexes are rebuilt", PATIENCE, async || {
+            let invalid = client.query("SELECT FROM pg_index WHERE NOT indisvalid", &[]).await;
+            demo.log().contains("is rebuilt") && invalid.is_ok_and(|rows| rows.is_empty())
+        })
+        .await;
+    }
     let client = bank::connect(demo.url()).await.expect("it answers");
-    wait_until_async("the indexes are rebuilt", PATIENCE, async || {
-        let invalid = client.query("SELECT FROM pg_index WHERE NOT indisvalid", &[]).await;
-        demo.log().contains("is rebuilt") && invalid.is_ok_and(|rows| rows.is_empty())
-    })
-    .await;
-    let differences = client.query("CHECK CLUSTER", &[]).await.expect("it is checked");
-    assert!(differences.is_empty(), "{differences:?}");
+    assert_eq!(text(&client, "CHECK CLUSTER").await, "");
     (demo, folder)
 }
 

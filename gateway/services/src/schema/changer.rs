@@ -48,7 +48,7 @@ use super::floors::Disturbed;
 use super::operation::{Inputs, Operation};
 use super::references::Thaws;
 use super::step_locks::{Locker, StepLock, is_online};
-use super::upgrade::FailedRebuilds;
+use super::upgrade;
 use crate::cluster::Cluster;
 use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, STEP_LOCK_MAX};
 use crate::jobs;
@@ -107,7 +107,7 @@ pub struct SchemaChanger {
     pub(super) jobs: Arc<Jobs>,
     pub(super) sequences: Arc<Sequences>,
     pub(super) backfiller: Arc<Backfiller>,
-    pub(super) failed_rebuilds: FailedRebuilds,
+    pub(super) upgrading: tokio::sync::Mutex<upgrade::Progress>,
     pub(super) thaws: Thaws,
     pub(super) suspects_leak: AtomicBool,
 }
@@ -132,7 +132,7 @@ impl SchemaChanger {
             jobs: jobs.clone(),
             sequences: sequences.clone(),
             backfiller: Backfiller::new(kv, catalog, planner, cluster, sequences),
-            failed_rebuilds: FailedRebuilds::default(),
+            upgrading: tokio::sync::Mutex::default(),
             thaws: Thaws::default(),
             suspects_leak: AtomicBool::new(false),
         })

@@ -26,8 +26,14 @@ const OF_ROWS: &[&str] = &[
     "0A", "21", "22", "23", "25006", "2F", "3F", "42501", "42703", "42704", "42883", "42P01", "P0",
 ];
 
-/// The indexes that this gateway could not rebuild. The lock is held while it upgrades.
-pub(super) type FailedRebuilds = tokio::sync::Mutex<BTreeSet<(ObjectId, IndexId)>>;
+/// What a gateway keeps between the rounds of an upgrade, any of which may fail halfway.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The indexes that it could not rebuild.
+    failed: BTreeSet<(ObjectId, IndexId)>,
+    /// A round has found no level, and none has reported the end since.
+    has_begun: bool,
+}
 
 /// The level for the first change of a catalog. Such a catalog has nothing to lift.
 pub(super) fn first_level(catalog: &CatalogSnapshot, format: u32) -> Option<WriteOp> {
@@ -67,9 +73,11 @@ impl SchemaChanger {
     /// The cluster does not answer.
     pub async fn upgrade(self: &Arc<Self>) -> Result<Vec<SqlError>, SqlError> {
         self.catalog.first_read().await?;
-        let mut failed = self.failed_rebuilds.lock().await;
+        let mut progress = self.upgrading.lock().await;
+        let Progress { failed, has_begun } = &mut *progress;
         let mut warnings = Vec::new();
         let whole = self.catalog.current();
+        *has_begun |= whole.level().is_none();
         if is_due(&whole) && self.format().await? >= LEVEL {
             for (table, _) in whole.damaged().filter(|(_, damage)| damage.is_overwritten) {
                 self.repair(table.id).await?;
@@ -80,7 +88,6 @@ impl SchemaChanger {
                 return Ok(warnings);
             }
         }
-        let had_level = whole.level().is_some();
         let whole = self.catalog.current();
         let homes =
             BTreeSet::from_iter(whole.linked_tables(Link::Unfinished).filter_map(|table| {
@@ -90,11 +97,11 @@ impl SchemaChanger {
                 is_due.then(|| -> DatabaseName { table.name.database().map(Arc::from) })
             }));
         for home in homes {
-            let refused = self.rebuild_stale(&home, &mut failed).await?;
+            let refused = self.rebuild_stale(&home, failed).await?;
             log(&refused);
             warnings.extend(refused);
         }
-        if !had_level && whole.level().is_some() {
+        if whole.level().is_some() && std::mem::take(has_begun) {
             tracing::info!("the upgrade has ended");
         }
         Ok(warnings)
