@@ -34,12 +34,17 @@ impl Claim {
         let key =
             system_key(SystemClass::Claims, &[name.as_bytes(), &epoch.to_be_bytes()].concat());
         last.into_iter().try_for_each(|last| txn.write(WriteOp::delete(last.key.clone())))?;
+        Self { key, node, holder: NodeEpoch::NONE, epoch }.store(txn)
+    }
+
+    /// Writes the row with this node's newest liveness epoch. Commits under the claim go on.
+    pub fn store(&self, txn: &Txn) -> SqlResult<Self> {
         let holder = txn.kv().epochs().newest();
         let value = match holder.is_none() {
-            true => node.0.to_be_bytes().to_vec(),
+            true => self.node.0.to_be_bytes().to_vec(),
             false => holder.to_bytes().to_vec(),
         };
-        txn.write(WriteOp::put(key.clone(), value))?;
-        Ok(Self { key, node, holder, epoch })
+        txn.write(WriteOp::put(self.key.clone(), value))?;
+        Ok(Self { holder, ..self.clone() })
     }
 }

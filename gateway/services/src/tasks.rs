@@ -79,7 +79,9 @@ impl Tasks {
     /// Learns which tasks this node still owns, and takes those without a live owner.
     pub async fn claim(&self) -> SqlResult<()> {
         let epochs = self.kv.epochs();
-        let is_kept = |claim: &Claim| epochs.admit_until(claim.holder) != Err(NotValid::Ended);
+        let is_kept = |claim: &Claim| {
+            claim.holder.is_none() || epochs.admit_until(claim.holder) != Err(NotValid::Ended)
+        };
         self.owned.send_modify(|owned| owned.retain(|_, claim| is_kept(claim)));
         if epochs.current().is_none() {
             return Ok(());
@@ -93,8 +95,15 @@ impl Tasks {
     async fn take_free(&self, names: &[&'static str]) -> SqlResult<Owned> {
         let txn = Txn::begin(self.kv.clone(), true);
         let stored = Claim::all(&txn).await?;
-        let mut owned = self.owned.borrow().clone();
-        owned.retain(|name, claim| stored.get(*name) == Some(&*claim));
+        let mut owned = Owned::new();
+        let before = self.owned.borrow().clone();
+        for (name, claim) in before {
+            if let Some(row) = stored.get(name).filter(|row| row.epoch == claim.epoch) {
+                // Rule E11: a claim from before epochs moves into the first one.
+                let moves = row.holder.is_none() && !self.kv.epochs().newest().is_none();
+                owned.insert(name, if moves { row.store(&txn)? } else { row.clone() });
+            }
+        }
         let node = self.node();
         let is_old = |name: &&str| stored.get(*name).is_some_and(|last| last.holder.is_none());
         let loads = match names.iter().any(is_old) {
@@ -131,7 +140,8 @@ impl Tasks {
             let job = self.jobs.add_task(pb::Job { node_id: owner, ..listed });
             let mut state = S::default();
             let mut failures = 0;
-            while is_shared || claim.is_some() && owned.borrow().get(name) == claim.as_ref() {
+            let is_same = |of: &Claim| claim.as_ref().is_some_and(|claim| claim.epoch == of.epoch);
+            while is_shared || owned.borrow().get(name).is_some_and(is_same) {
                 changes.mark_unchanged();
                 let work = claims::under(claim.clone(), round(context, &mut state));
                 let done = AssertUnwindSafe(CURRENT.scope(job.clone(), work)).catch_unwind().await;

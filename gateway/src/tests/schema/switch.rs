@@ -1,8 +1,11 @@
 //! What a gateway keeps when it takes its first epoch (rule E11).
 
+use quorate_kvclient::claims::{self, Claim};
+use quorate_kvclient::internal::write_all;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::TableLocks;
 use quorate_proto::Epochs;
+use quorate_services::tasks::{Place, Round, Task};
 
 use super::*;
 
@@ -87,4 +90,23 @@ async fn a_running_commit_goes_on_up_to_the_bound_of_the_fence() {
     Bug::OldCommitsUnbounded.inject();
     let unbounded = (Ok(()), vec![0, 0]);
     assert_eq!(commit_at_the_switch(Timestamp(1)).await, unbounded, "the mistake is found");
+}
+
+#[tokio::test]
+async fn the_round_of_a_task_keeps_its_claim() {
+    let cluster = cluster_before_epochs(1, &[1]);
+    let gateway = &cluster.gateway;
+    let task = Task { id: 2, name: "test", place: Place::OneNode, interval: Duration::MAX };
+    let round: Round<Gateway, ()> = |_, ()| Box::pin(async { Ok(()) });
+    let mut kept = Box::pin(gateway.tasks.keep(task, gateway, round));
+    assert!(futures::poll!(kept.as_mut()).is_pending());
+    let claimed = async || {
+        gateway.tasks.claim().await.unwrap();
+        Claim::all(&Txn::begin(gateway.kv().clone(), true)).await.unwrap().remove("test")
+    };
+    let before = claimed().await;
+    begin(gateway.kv().epochs(), first_row(Timestamp::ZERO));
+    let after = claimed().await.unwrap();
+    assert_eq!((after.epoch, after.holder.number), (1, FIRST));
+    claims::under(before, write_all(gateway.kv(), vec![WriteOp::put("\x03a", "1")])).await.unwrap();
 }
