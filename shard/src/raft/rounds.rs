@@ -126,7 +126,10 @@ impl NodeShared {
         }
         let now = self.deps.clock.monotonic();
         match message.body {
-            Some(Body::Round(round)) => {
+            Some(Body::Round(mut round)) => {
+                // A node that is slow itself would lead no better than a peer that hangs.
+                let is_slow = self.watched.iter().any(|worker| worker.is_slow(now));
+                round.asks |= is_slow && self.rounds.lock().hears(from);
                 if let Some(epochs) = epochs.filter(|_| round.epoch != 0) {
                     let epoch = NodeEpoch::new(from, round.epoch);
                     epochs.note_deadline(epoch, Timestamp(round.admit_until));

@@ -28,6 +28,8 @@ pub(crate) struct WatchedWorker {
     explained_until: Moment,
     /// Until then, the disk may be occupied with what the worker has written.
     writes_until: Moment,
+    /// Until then, a sync that has ended shows that the disk is slow.
+    slow_until: Moment,
     /// Whether the log has said that the worker hangs.
     is_reported: AtomicBool,
 }
@@ -45,7 +47,10 @@ impl WatchedWorker {
         self.explained_until.set(self.explained_until.get().min(self.writes_until.get()));
     }
 
-    pub fn end_sync(&self) {
+    pub fn end_sync(&self, now: Duration) {
+        if self.is_stuck(now.saturating_sub(HUNG_AFTER / 2)) {
+            self.slow_until.set(now + HUNG_AFTER);
+        }
         self.explained_until.set(self.pass_began.get() + BUSY_MAX);
     }
 
@@ -62,6 +67,11 @@ impl WatchedWorker {
     /// Whether the worker has been stuck for so long that others lead its ranges.
     pub fn is_hung(&self, now: Duration) -> bool {
         self.is_stuck(now.saturating_sub(HUNG_AFTER))
+    }
+
+    /// Whether the worker is halfway to hanging, or has just been.
+    pub fn is_slow(&self, now: Duration) -> bool {
+        self.is_stuck(now.saturating_sub(HUNG_AFTER / 2)) || now < self.slow_until.get()
     }
 
     /// Logs the beginning and the end of a hang.

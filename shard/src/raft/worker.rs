@@ -377,7 +377,7 @@ impl Worker {
             let watched = &self.node.watched[self.number];
             watched.begin_sync(began, all_bytes);
             self.node.deps.log.append(&mut batch).map_err(|e| e.to_string())?;
-            watched.end_sync();
+            watched.end_sync(self.now());
             let took = self.now().saturating_sub(began);
             RaftMetrics::add(&self.node.metrics.log_sync_us, took.as_micros() as u64);
             RaftMetrics::add(&self.node.metrics.log_syncs_slow, u64::from(took >= SLOW_SYNC));

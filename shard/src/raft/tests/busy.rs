@@ -60,6 +60,19 @@ fn a_leader_with_a_stuck_disk_or_an_endless_pass_is_replaced() {
     }
 }
 
+#[test]
+fn a_leader_keeps_its_lease_while_all_disks_are_slow() {
+    let mut cluster = Cluster::new(3, 5);
+    cluster.write(RANGE, "k", "v");
+    let leader = cluster.leader(RANGE).unwrap();
+    let campaigns = cluster.sum("campaigns");
+    stall(&mut cluster, &[1, 2, 3], true, 3 * SECOND);
+    assert_eq!(cluster.leader(RANGE), Some(leader));
+    cluster.write(RANGE, "k", "later");
+    cluster.run(3 * SECOND);
+    assert_eq!((cluster.leader(RANGE), cluster.sum("campaigns")), (Some(leader), campaigns));
+}
+
 /// The follower that waits for a busy leader is held up too, and then ticks before it reads.
 #[test]
 fn a_notice_outlasts_a_stall_of_its_receiver() {
