@@ -33,10 +33,11 @@ const SESSION: u64 = 9;
 /// Much longer than any silence that a gateway without an epoch survives.
 const LONG: Duration = Duration::from_secs(30);
 
-/// The other node, which grants everything.
+/// The other node, which grants everything unless it is busy.
 struct Peer {
     epochs: Arc<Epochs>,
     is_cut_off: AtomicBool,
+    is_busy: AtomicBool,
     inquiries: AtomicUsize,
     /// Locked while the node answers nothing.
     turn: tokio::sync::Mutex<()>,
@@ -57,8 +58,13 @@ impl NodeService for Peer {
             }
             Some(Ask::Inquire(request)) => Answer::Inquire(self.epochs.answer(&request)),
             _ => {
+                let ObjectId(tag) = LOCK.0;
+                let busy = self.is_busy.load(Ordering::SeqCst).then_some(tag);
+                if busy.is_some() {
+                    runtime::pause(SETTLING_POLL_INTERVAL).await;
+                }
                 let epoch = self.epochs.newest().number;
-                Answer::TableLocks(pb::TableLocksResponse { epoch, ..Default::default() })
+                Answer::TableLocks(pb::TableLocksResponse { busy, epoch, ..Default::default() })
             }
         };
         let node = Some(pb::NodeResponse { body: Some(body) });
@@ -158,6 +164,7 @@ impl Pair {
         let peer = Arc::new(Peer {
             epochs: there,
             is_cut_off: false.into(),
+            is_busy: false.into(),
             inquiries: 0.into(),
             turn: Default::default(),
             calls: 0.into(),
@@ -251,6 +258,30 @@ async fn a_release_does_not_wait_for_a_node_whose_epoch_has_ended() {
     locks.release();
     until(|| pair.peer.calls.load(Ordering::SeqCst) > calls).await;
     assert!(!kv.releases.is_any());
+}
+
+#[tokio::test]
+async fn a_request_stops_waiting_for_the_transactions_of_an_epoch_that_ends() {
+    for is_polite in [true, false] {
+        let (pair, kv) = Pair::start();
+        let locks = TableLocks::in_background(&kv);
+        let info = StatementInfo::default();
+        pair.peer.is_busy.store(true, Ordering::SeqCst);
+        let mut request = Box::pin(async {
+            match is_polite {
+                true => locks.lock_politely(&[LOCK], &info).await,
+                false => locks.lock(&[LOCK], &info).await,
+            }
+        });
+        tokio::select! {
+            _ = &mut request => panic!("it waits while the epoch lives"),
+            () = until(|| pair.peer.calls.load(Ordering::SeqCst) >= 5) => {}
+        }
+        pair.epochs.learn(&[row(THERE, 10, 10)]);
+        runtime::within(LONG, request).await.expect("it waits no longer").unwrap();
+        let is_fenced = pair.epochs.state(THERE).is_some_and(|row| !row.needs_fence());
+        assert_eq!(is_fenced, !is_polite);
+    }
 }
 
 /// The other node restarts: first this one does not know that, and then it knows of no fence.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use quorate_catalog::ObjectId;
-use quorate_proto::NodeId;
 use quorate_proto::pb::{self, TableLockWait};
+use quorate_proto::{NodeEpoch, NodeId};
 use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -212,7 +212,9 @@ impl Round<'_> {
             Some(_) => silent.ended(node, true),
             None => silent.note(node),
         }
-        answer
+        // The transactions of an epoch that has ended are not waited for, although their node
+        // still answers, as with a hung disk.
+        answer.filter(|answer| !kv.epochs().has_ended(NodeEpoch::new(node, answer.epoch)))
     }
 }
 
