@@ -13,11 +13,13 @@ mod void;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{LockStrength, LockWait};
+use quorate_proto::epochs::NotValid;
 use quorate_proto::{NodeEpoch, pb};
 use quorate_txn::config::LOCK_WAIT;
 use quorate_txn::injected_bugs::Bug;
@@ -55,6 +57,8 @@ pub struct SessionLocks {
     held: Mutex<BTreeMap<Bytes, Held>>,
     /// The number of an epoch under which all stored grants are, or 0. Changed under `held`.
     settled_in: AtomicU64,
+    /// A reading of the monotonic clock after which the gateway has had a valid epoch.
+    valid_at: Mutex<Duration>,
     removals: Arc<Removals>,
 }
 
@@ -75,6 +79,7 @@ impl SessionLocks {
             queue: Locks::new(kv),
             held: Mutex::default(),
             settled_in: AtomicU64::new(0),
+            valid_at: Mutex::default(),
             removals: Arc::default(),
         }
     }
@@ -120,7 +125,7 @@ impl SessionLocks {
         if !self.has_old_holders() {
             self.kv.epochs().lost(NodeEpoch::NONE).await;
         }
-        let epoch = self.kv.valid_epoch().await?;
+        let epoch = self.valid_epoch().await?;
         let before = self.held.lock().get(key).cloned();
         let mut held = before.unwrap_or_else(|| Held {
             grant: Arc::new(Grant::new(&self.kv, key, &self.removals)),
@@ -140,6 +145,26 @@ impl SessionLocks {
         self.settled_in.fetch_min(epoch.number, Ordering::Relaxed);
         all.insert(key.clone(), held);
         Ok(None)
+    }
+
+    async fn valid_epoch(&self) -> SqlResult<NodeEpoch> {
+        let before = self.kv.clock().monotonic();
+        let epoch = self.kv.valid_epoch().await?;
+        *self.valid_at.lock() = before;
+        Ok(epoch)
+    }
+
+    /// The epoch whose grants nobody removes now. One that has lapsed ends no earlier than it was
+    /// last valid, so its grace is running at worst (rule W8).
+    fn safe_epoch(&self) -> Option<NodeEpoch> {
+        let epochs = self.kv.epochs();
+        let clock = self.kv.clock();
+        epochs.current().or_else(|| {
+            let newest = epochs.newest();
+            let safe_until = *self.valid_at.lock() + ADVISORY_LOCK_GRACE / 10 * 9;
+            let is_in_grace = clock.monotonic() < safe_until && !clock.may_have_slept();
+            (is_in_grace && epochs.admit_until(newest) != Err(NotValid::Ended)).then_some(newest)
+        })
     }
 
     /// Once no gateway needs the old way, forgets what that has timed.
@@ -207,7 +232,7 @@ impl SessionLocks {
             return true;
         }
         let all = self.held.lock();
-        let current = self.kv.epochs().current().unwrap_or_default();
+        let current = self.safe_epoch().unwrap_or_default();
         if current.is_none() || self.settled_in.load(Ordering::Relaxed) != current.number {
             if all.values().any(|held| !held.epoch.is_none() && held.epoch != current) {
                 return true;
@@ -234,7 +259,7 @@ impl SessionLocks {
     /// Moves the grants into the present epoch, and renews their row locks. Returns a lock that
     /// another session may have had in the meantime, and gives it up.
     pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
-        let epoch = self.kv.valid_epoch().await.ok()?;
+        let epoch = self.valid_epoch().await.ok()?;
         let lost = match self.move_grants(epoch, who).await.or_else(|| self.forfeited()) {
             None if self.has_old_holders() => self.confirm_old_locks(who).await,
             None => {

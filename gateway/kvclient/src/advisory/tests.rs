@@ -162,6 +162,19 @@ async fn a_lock_outlasts_its_epoch_by_the_grace_and_then_commits_nothing() {
 }
 
 #[tokio::test]
+async fn a_holder_that_is_cut_off_trusts_its_lock_for_most_of_the_grace() {
+    let bench = Bench::new();
+    let kv = bench.in_epoch(1, 10);
+    let holder = SessionLocks::new(&kv);
+    assert!(try_lock(&holder, LockStrength::Update).await);
+    kv.epochs().lapse();
+    bench.time.advance(ADVISORY_LOCK_GRACE / 2);
+    assert!(!holder.is_in_doubt());
+    bench.time.advance(ADVISORY_LOCK_GRACE / 10 * 4);
+    assert!(holder.is_in_doubt());
+}
+
+#[tokio::test]
 async fn the_locks_of_a_process_are_free_after_its_restart() {
     let bench = Bench::new();
     let holder = SessionLocks::new(&bench.in_epoch(1, 10));
