@@ -16,7 +16,7 @@ use quorate_txn::liveness::{Grantor, Now};
 use tokio::time::Instant;
 
 use super::Node;
-use super::config::{HAND_OVER_TIMEOUT, META_RETRY, STEP_TIMEOUT};
+use super::config::{HAND_OVER_TIMEOUT, META_RETRY, PING_TIMEOUT, STEP_TIMEOUT};
 use crate::range::{META_RANGE, Replica, epoch_rows, errors};
 
 impl Node {
@@ -187,6 +187,24 @@ impl Node {
         (!commands.is_empty()).then(|| (grantor.term(), commands))
     }
 
+    /// Whether this is a node's present incarnation. Pings report that only over the direct link,
+    /// so a node that has restarted behind a broken one is asked through a relay.
+    async fn admits_start(&self, node: NodeId, life: Option<pb::FolderLife>) -> bool {
+        if node == self.id() {
+            // What a node has recorded of itself, as its own seed, may be of an earlier start.
+            return life.is_some_and(|of| of.nonce == self.incarnations.current().nonce);
+        }
+        if self.incarnations.observe_frame(node, life) {
+            return true;
+        }
+        let ping = Some(Ask::Ping(pb::PingRequest::default()));
+        let Ok(reply) = Box::pin(self.ask(node, ping, PING_TIMEOUT)).await else { return false };
+        let Some(Answer::Ping(answer)) = reply.node.and_then(|of| of.body) else { return false };
+        reply.node_id == node.0
+            && self.check_peer(node, &answer.lives.unwrap_or_default()).is_none()
+            && self.incarnations.observe_frame(node, life)
+    }
+
     /// Serves a request about a node's epochs.
     pub(super) async fn step_epoch(
         &self,
@@ -199,16 +217,11 @@ impl Node {
         if !Feature::Epochs.is_in(meta.format()) {
             return Err(errors::unavailable("the cluster has no epochs yet"));
         }
-        if let Step::Begin(begin) = step {
-            // Rules N1 and N4: an older copy of a folder must not end the epoch of the original.
-            // What a node has recorded of itself, as its own seed, may be of an earlier start.
-            let is_admitted = match node == self.id() {
-                true => begin.life.is_some_and(|of| of.nonce == self.incarnations.current().nonce),
-                false => self.incarnations.observe_frame(node, begin.life),
-            };
-            if self.membership.is_removed(node) || !is_admitted {
-                return Err(errors::unavailable(format!("this start of {node} is not admitted")));
-            }
+        // Rules N1 and N4: an older copy of a folder must not end the epoch of the original.
+        if let Step::Begin(begin) = step
+            && (self.membership.is_removed(node) || !self.admits_start(node, begin.life).await)
+        {
+            return Err(errors::unavailable(format!("this start of {node} is not admitted")));
         }
         let (term, _) = self.load_epochs(meta)?;
         let command = {

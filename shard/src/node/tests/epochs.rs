@@ -1,9 +1,13 @@
 //! The epochs of whole nodes (rules E1 to E3).
 
+use std::sync::Weak;
+
 use quorate_proto::epochs::Silence;
 use quorate_proto::{Epochs, Feature, NodeEpoch};
 
 use super::*;
+use crate::node::connector::Fabric;
+use crate::transport::RaftTransport;
 
 async fn valid_epoch(epochs: &Epochs) -> NodeEpoch {
     until("an epoch is valid", || async { epochs.current().filter(|epoch| !epoch.is_none()) }).await
@@ -106,5 +110,62 @@ async fn the_time_before_epochs_ends_like_an_epoch() {
     assert!(!cluster.any().epochs().is_valid(NodeEpoch::NONE));
     assert!(cluster.any().epochs().state(first.node).expect("a row").needs_fence());
     cluster.wait_until_all_know("it has switched", |epochs| !epochs.has_old_holders()).await;
+    cluster.stop().await;
+}
+
+/// One node's view of a network in which the first and the third node may lose their link.
+struct Links {
+    network: Arc<LocalNetwork>,
+    this_node: u64,
+    is_broken: Arc<AtomicBool>,
+}
+
+impl Fabric for Links {
+    fn transport(&self, this_node: NodeId) -> Arc<dyn RaftTransport> {
+        self.network.router.transport(this_node)
+    }
+
+    fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
+        let is_cut = self.this_node.abs_diff(node.0) == 2 && self.is_broken.load(Ordering::SeqCst);
+        self.network.node(node).filter(|_| !is_cut)
+    }
+
+    fn nodes(&self) -> Vec<NodeId> {
+        self.network.nodes()
+    }
+
+    fn add(&self, this_node: NodeId, service: Weak<dyn NodeService>) {
+        Fabric::add(&*self.network, this_node, service);
+    }
+
+    fn remove(&self, this_node: NodeId) {
+        Fabric::remove(&*self.network, this_node);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_restarts_without_a_link_to_the_grantor_begins_an_epoch() {
+    let mut cluster = Cluster::empty(3);
+    let network = cluster.network.clone().expect("in process");
+    let is_broken = Arc::new(AtomicBool::new(false));
+    let config = |cluster: &Cluster, i: usize, start: Start| {
+        let this_node = i as u64 + 1;
+        let links = Links { network: network.clone(), this_node, is_broken: is_broken.clone() };
+        NodeConfig { network: Network::InProcess(Arc::new(links)), ..cluster.config(i, start) }
+    };
+    for i in 0..3 {
+        let start = if i == 0 { Start::Bootstrap } else { Start::Join(Vec::new()) };
+        let node = Node::open(config(&cluster, i, start)).await.expect("it opens");
+        cluster.nodes[i] = Some(node);
+    }
+    cluster.wait_for_replicas(3).await;
+    cluster.wait_until_followers_agree().await;
+    let first = valid_epoch(cluster.nodes[2].as_ref().expect("it runs").epochs()).await;
+    cluster.kill(2).await;
+    is_broken.store(true, Ordering::SeqCst);
+    network.router.cut(NodeId(1), NodeId(3));
+    let node = Node::open(config(&cluster, 2, Start::Restart)).await.expect("it opens");
+    assert!(valid_epoch(node.epochs()).await > first);
+    cluster.nodes[2] = Some(node);
     cluster.stop().await;
 }
