@@ -49,7 +49,9 @@ impl WatchedWorker {
 
     pub fn end_sync(&self, now: Duration) {
         if self.is_stuck(now.saturating_sub(HUNG_AFTER / 2)) {
-            self.slow_until.set(now + HUNG_AFTER);
+            // A peer's sync may wait behind others, and its watchdog notices the end late.
+            let late = now - self.explained_until.get();
+            self.slow_until.set(now + (4 * late).min(BUSY_MAX));
         }
         self.explained_until.set(self.pass_began.get() + BUSY_MAX);
     }

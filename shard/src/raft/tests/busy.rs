@@ -66,7 +66,13 @@ fn a_leader_keeps_its_lease_while_all_disks_are_slow() {
     cluster.write(RANGE, "k", "v");
     let leader = cluster.leader(RANGE).unwrap();
     let campaigns = cluster.sum("campaigns");
-    stall(&mut cluster, &[1, 2, 3], true, 3 * SECOND);
+    stall(&mut cluster, &[1, 2, 3], true, 2 * SECOND);
+    // The leader's sync has waited behind another one, and ends last.
+    for node in cluster.nodes.values().filter(|node| node.id.0 != leader) {
+        let shared = node.handle().shared;
+        shared.watched.iter().for_each(|worker| worker.end_sync(shared.deps.clock.monotonic()));
+    }
+    stall(&mut cluster, &[leader], true, 3 * SECOND);
     assert_eq!(cluster.leader(RANGE), Some(leader));
     cluster.write(RANGE, "k", "later");
     cluster.run(3 * SECOND);
