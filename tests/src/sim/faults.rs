@@ -193,7 +193,8 @@ impl Faults {
     /// is still bound to that one, or else has lost it earlier. After a crash or behind a whole
     /// cut, the start would wait for longer than any promise (rules T3 and N1).
     async fn restart_behind_a_cut(&mut self, cuts_all: bool) {
-        let (restarted, far) = (self.draw_machine(), self.draw_machine().number);
+        let restarted = self.draw_machine();
+        let far = self.draw_machine().number;
         let Some(life) = restarted.life().filter(|life| life.machine != far) else { return };
         if cuts_all {
             let others = self.machines.iter().map(|machine| machine.number);

@@ -121,7 +121,8 @@ async fn commits(kv: &Arc<KvClient>, checks: Vec<pb::ReadCheck>) -> bool {
 async fn a_lock_outlives_its_leader_and_keeps_its_mode() {
     let bench = Bench::new();
     let (first, second) = (bench.in_epoch(1, 10), bench.in_epoch(2, 10));
-    let (holder, other) = (SessionLocks::new(&first), SessionLocks::new(&second));
+    let holder = SessionLocks::new(&first);
+    let other = SessionLocks::new(&second);
     assert!(try_lock(&holder, LockStrength::Share).await);
     bench.node.lose_row_locks();
     assert!(!try_lock(&other, LockStrength::Update).await);
@@ -216,7 +217,8 @@ async fn a_lock_from_before_epochs_is_lost_if_the_switch_has_ended_without_it() 
 async fn the_grants_of_a_dead_node_are_listed_during_their_grace_and_then_swept() {
     let bench = Bench::new();
     let (first, second) = (bench.in_epoch(1, 10), bench.in_epoch(2, 10));
-    let (dead, alive) = (SessionLocks::new(&first), SessionLocks::new(&second));
+    let dead = SessionLocks::new(&first);
+    let alive = SessionLocks::new(&second);
     assert!(try_lock(&dead, LockStrength::Share).await);
     assert!(try_lock(&alive, LockStrength::Share).await);
     assert!(try_key(&dead, &advisory_key(b"other"), LockStrength::Update).await);

@@ -130,6 +130,9 @@ async fn replicas_of_a_lost_node_are_made_elsewhere_and_it_may_come_back() {
     let (descriptor, _) = cluster.locate(&key("a")).await.expect("it is known");
     let lost = descriptor.replicas[0].node_id;
     let index = usize::try_from(lost).expect("few") - 1;
+    let peers_at =
+        |node: &Node| Vec::from_iter(node.ranges().replicas().iter().map(|replica| replica.peer()));
+    let old_peers = peers_at(cluster.nodes[index].as_ref().expect("it runs"));
     cluster.kill(index).await;
     let left: Vec<u64> = (1..=4).filter(|node| *node != lost).collect();
     cluster.wait_for_replicas_on(&left).await;
@@ -139,8 +142,8 @@ async fn replicas_of_a_lost_node_are_made_elsewhere_and_it_may_come_back() {
     cluster.commit(&key("b"), b"2").await.expect("committed");
     let back = cluster.nodes[index].clone().expect("it runs");
     until("old replicas are gone", || async {
-        // All ranges have three others.
-        back.ranges().replicas().is_empty().then_some(())
+        // Balancing may give the node new ones meanwhile.
+        peers_at(&back).iter().all(|peer| !old_peers.contains(peer)).then_some(())
     })
     .await;
     drop(back);
