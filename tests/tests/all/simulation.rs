@@ -65,7 +65,7 @@ async fn full_disks_lose_nothing() {
 #[tokio::test]
 async fn read_committed_has_no_conflicts_on_a_healthy_cluster() {
     let _permit = permit::busy().await;
-    let output = simulate(&["--seed", "30", "--seconds", "30"]).await;
+    let output = simulate(&["--seeds", "30,70", "--seconds", SECONDS]).await;
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
