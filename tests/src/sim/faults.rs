@@ -189,22 +189,20 @@ impl Faults {
         self.cut_for(others.flat_map(|other| [(one, other), (other, one)]).collect(), cut_ms);
     }
 
-    /// Rule E5: a node restarts, and gets no frames of another when it looks for votes. The third
-    /// is still bound to that one, or else has lost it earlier. After a crash or behind a whole
-    /// cut, the start would wait for longer than any promise (rules T3 and N1).
-    async fn restart_behind_a_cut(&mut self, cuts_all: bool) {
-        let restarted = self.draw_machine();
+    /// Rule E5: one node restarts, or all but one, and they get no frames of that one when they
+    /// look for votes. After a crash or behind a whole cut, the start would wait for longer than
+    /// any promise (rules T3 and N1).
+    async fn restart_behind_a_cut(&mut self, restarts_all: bool) {
         let far = self.draw_machine().number;
-        let Some(life) = restarted.life().filter(|life| life.machine != far) else { return };
-        if cuts_all {
-            let others = self.machines.iter().map(|machine| machine.number);
-            let others = others.filter(|other| ![far, life.machine].contains(other));
-            self.cut_for(others.flat_map(|one| [(one, far), (far, one)]).collect(), CUT_LONG_MS);
-            runtime::pause(CALM).await;
+        let only = Some(self.draw_machine().number).filter(|_| !restarts_all);
+        let lives = self.machines.iter().filter_map(|machine| machine.life());
+        let mut lives = Vec::from_iter(lives.filter(|life| life.machine != far));
+        lives.retain(|life| only.is_none_or(|only| only == life.machine));
+        lives.iter().for_each(|life| life.leave.cancel());
+        for life in lives {
+            life.over.cancelled().await;
         }
-        life.leave.cancel();
-        life.over.cancelled().await;
-        self.net.set_filter(Some(Filter::Frames { between: [life.machine, far] }));
+        self.net.set_filter(Some(Filter::Frames { of: far, only }));
         runtime::pause(CALM).await;
         self.net.set_filter(None);
         runtime::pause(CALM).await;

@@ -11,8 +11,8 @@ pub(super) enum Filter {
     Calls { from: usize, range: u64 },
     /// Appends with entries are lost, except those to the machine that is spared.
     Entries { range: u64, spared: Option<usize> },
-    /// The frames between two machines are lost, and their calls pass.
-    Frames { between: [usize; 2] },
+    /// The frames between a machine and all others, or only one, are lost. Their calls pass.
+    Frames { of: usize, only: Option<usize> },
     /// The calls that would raise the floor are lost.
     Floors { range: u64 },
 }
@@ -34,7 +34,8 @@ impl Filter {
     }
 
     pub(super) fn loses_frames(self, link: [usize; 2]) -> bool {
-        matches!(self, Self::Frames { between } if link.iter().all(|end| between.contains(end)))
+        let Self::Frames { of, only } = self else { return false };
+        link.contains(&of) && only.is_none_or(|only| only != of && link.contains(&only))
     }
 
     pub(super) fn loses_message(self, envelope: &pb::RaftMessage, to: usize) -> bool {

@@ -432,7 +432,7 @@ fn of_moves() -> [Plant; 8] {
             "table-lease-unchecked",
             "W5",
             &[Bug::TableLeaseUnchecked],
-            moves(SWAPS, ReadCommitted, &[Pause, Calm]).before_epochs(),
+            Scenario::of_script(Script::LostTable).before_epochs(),
         ),
         plant(
             "silence-taken-for-consent",

@@ -305,8 +305,9 @@ async fn drop_is_seen(machines: &[Arc<Machine>]) -> Result<(), String> {
     let connect = |machine: &Arc<Machine>| {
         Client::connect(&machine.up().ok_or("a node is gone")?).map_err(|why| why.to_string())
     };
-    for (change, exists) in [("CREATE TABLE passing (n int)", true), ("DROP TABLE passing", false)]
-    {
+    let changes = [("CREATE TABLE passing (n int)", true), ("DROP TABLE passing", false)];
+    // A node reads a change by itself only if it happens to do so before the barrier tells it.
+    for (change, exists) in changes.repeat(20) {
         connect(&machines[0])?.query(change).await.map_err(|why| format!("{change}: {why}"))?;
         for machine in machines {
             if connect(machine)?.query("SELECT n FROM passing").await.is_ok() != exists {

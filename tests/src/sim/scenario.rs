@@ -77,7 +77,7 @@ pub enum Fault {
     BriefCutOff,
     /// A node restarts, and one of its links carries no frames afterwards.
     RestartBehindACut,
-    /// The same, and that link is the last one of the machine at its other end.
+    /// All nodes but one restart, and its links carry no frames afterwards.
     RestartBehindAllCuts,
     /// A link, or all links of a machine, are cut for 2 to 10 seconds.
     LongCut,
@@ -138,7 +138,7 @@ pub enum Script {
     LaggingSuccessor,
     /// A reference table and a view change while a gateway is cut off.
     StaleCopy,
-    /// A gateway is cut off before it learns that its commit has succeeded.
+    /// A gateway's epoch ends before it learns that its commit has succeeded.
     LostAnswer,
     /// A gateway is cut off while it holds a row lock.
     HeldRow,
@@ -146,6 +146,8 @@ pub enum Script {
     LostRow,
     /// A table is locked while a writer's gateway is cut off.
     SilentWriter,
+    /// A gateway pauses while it holds a table lock.
+    LostTable,
     /// A voter gets no entries, although its node answers.
     LaggingVoter,
     /// Two of five machines fail under a table with five replicas.

@@ -1,20 +1,15 @@
-//! A machine is cut off, and serves its clients for as long as it may (rules E6 to E8).
+//! A machine is cut off, and serves its clients for as long as it may (rules E6 and E7).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_planner::error::SqlState;
-
 use super::{AFTERMATH, BRIEF_CUT_MS, LONG_CUT_MS, Stuck, new_name};
 use crate::sim::client::Failed;
 use crate::sim::faults::Faults;
-use crate::sim::filter::Filter;
 use crate::sim::runtime;
 
 /// A node that serves by itself answers within this time.
 const MOMENT: Duration = Duration::from_millis(10);
-/// Just longer than an epoch, so that a commit is still being repeated afterwards.
-const EPOCH_CUT_MS: u64 = 3_000;
 
 impl Faults {
     /// The leader's clock is ahead, and that of its successor behind. The successor's first write
@@ -76,29 +71,6 @@ impl Faults {
             if matches!(answer, Some(Ok(rows)) if rows == [[Some(1)]]) {
                 self.trace.violation(format_args!("m3 answers {read} as before the change"));
             }
-        }
-        Ok(())
-    }
-
-    /// A commit is admitted, and its gateway gets no answer until its epoch has ended.
-    pub(super) async fn lose_answer_to_commit(&self) -> Result<(), Stuck> {
-        let (table, range) = self.table_at_second().await?;
-        let mut writer = self.connect(3)?;
-        writer.query("BEGIN").await?;
-        writer.query(&format!("INSERT INTO {table} VALUES (1, 1)")).await?;
-        self.net.set_filter(Some(Filter::Entries { range, spared: None }));
-        let cut = async {
-            runtime::pause(AFTERMATH / 2).await;
-            self.isolate(3, EPOCH_CUT_MS);
-            self.net.set_filter(None);
-        };
-        let (outcome, ()) = futures::join!(writer.query("COMMIT"), cut);
-        let rows = self.connect(1)?.query(&format!("TABLE {table}")).await?;
-        if let Err(Failed::Sql(error)) = outcome
-            && error.sqlstate != SqlState::STATEMENT_COMPLETION_UNKNOWN
-            && !rows.is_empty()
-        {
-            self.trace.violation(format_args!("{table} has a row although its commit got {error}"));
         }
         Ok(())
     }

@@ -1,9 +1,13 @@
-//! A gateway fails while its commit is late, and another adds a constraint. That commit must not be
-//! applied after the change (rules E3, E8, E9, N9 and N12).
+//! A gateway fails while its commit is late. That commit must not be applied after a constraint was
+//! added, or after its client was told of an abort (rules E3, E8, E9, N9 and N12).
 
 use std::time::Duration;
 
-use super::Stuck;
+use quorate_planner::error::SqlState;
+use quorate_txn::config::ATTEMPT_TIMEOUT;
+
+use super::{AFTERMATH, Stuck};
+use crate::sim::client::Failed;
 use crate::sim::faults::Faults;
 use crate::sim::filter::Filter;
 use crate::sim::scenario::{Exit, Lag};
@@ -61,6 +65,65 @@ impl Faults {
         let rows = owner.query(&format!("SELECT n FROM {table}")).await?;
         if !rows.is_empty() && !may_be_applied {
             self.trace.violation(format_args!("a row of {table} was written after its check"));
+        }
+        Ok(())
+    }
+
+    /// The writer excludes all others, and pauses for longer than its lock lasts (rule W5).
+    pub(super) async fn write_beside_lost_table_lock(&self) -> Result<(), Stuck> {
+        let (table, _) = self.table_at_second().await?;
+        let mut other = self.connect(1)?;
+        let locks = [
+            format!("ALTER TABLE {table} ADD CHECK (n > 0)"),
+            format!("TRUNCATE {table}"),
+            format!("LOCK {table} IN EXCLUSIVE MODE"),
+        ];
+        for (id, lock) in (1..).zip(locks) {
+            let mut writer = self.connect(WRITER)?;
+            writer.query("SET quorate.repeat_transactions = off").await?;
+            writer.query("BEGIN ISOLATION LEVEL READ COMMITTED").await?;
+            writer.query(&lock).await?;
+            let insert = format!("INSERT INTO {table} VALUES ({id}, -1) ON CONFLICT DO NOTHING");
+            let write = async {
+                while other.query(&insert).await.is_err() {
+                    runtime::pause(STEP).await;
+                }
+            };
+            runtime::unless(write, self.fail_writer(Exit::Pause)).await;
+            runtime::pause(AFTERMATH).await;
+            if writer.query(&format!("INSERT INTO {table} VALUES (10 + {id}, 1)")).await.is_ok()
+                && writer.query("COMMIT").await.is_ok()
+            {
+                self.trace.violation(format_args!("{lock} commits although another has written"));
+            }
+        }
+        Ok(())
+    }
+
+    /// A commit is admitted, and has no answer until its epoch has ended. A hung disk ends that,
+    /// because a gateway that is cut off gives its commits up earlier.
+    pub(super) async fn lose_answer_to_commit(&self) -> Result<(), Stuck> {
+        let (table, range) = self.table_at_second().await?;
+        let life = self.machines[WRITER - 1].life().ok_or(Failed::Broken)?;
+        let mut writer = self.connect(WRITER)?;
+        writer.query("SET quorate.repeat_transactions = off").await?;
+        writer.query("BEGIN").await?;
+        writer.query(&format!("INSERT INTO {table} VALUES (1, 1)")).await?;
+        self.net.set_filter(Some(Filter::Entries { range, spared: None }));
+        life.hang();
+        runtime::pause(5 * STEP).await;
+        let replicate = async {
+            runtime::pause(2 * ATTEMPT_TIMEOUT).await;
+            self.net.set_filter(None);
+        };
+        let (outcome, ()) = futures::join!(writer.query("COMMIT"), replicate);
+        life.end(&self.trace, "for a repair of its disk");
+        let rows = self.connect(1)?.query(&format!("TABLE {table}")).await?;
+        if let Err(Failed::Sql(error)) = outcome
+            && error.sqlstate != SqlState::STATEMENT_COMPLETION_UNKNOWN
+            && !rows.is_empty()
+        {
+            self.trace.violation(format_args!("{table} has a row although its commit got {error}"));
         }
         Ok(())
     }

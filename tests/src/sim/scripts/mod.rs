@@ -58,6 +58,7 @@ impl Faults {
                 Script::HeldRow => self.wait_for_row_behind_cuts().await,
                 Script::LostRow => self.take_row_from_new_leader().await,
                 Script::SilentWriter => self.lock_table_behind_cut().await,
+                Script::LostTable => self.write_beside_lost_table_lock().await,
                 Script::LaggingVoter => self.show_range_with_lagging_voter().await,
                 Script::TwoOfFiveLost => self.lose_two_of_five().await,
             }
