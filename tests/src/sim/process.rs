@@ -20,7 +20,8 @@ use super::run::Report;
 use super::trace::Trace;
 use super::{EXIT_BROKEN, EXIT_SIGNAL, EXIT_VIOLATED};
 
-/// A process that takes longer has hung: a task that never waits, or one that waits for nothing.
+/// A process has hung if it computes for longer, or does not run at all for so long: a task never
+/// waits, or waits for nothing. The time that a busy machine keeps it waiting does not count.
 const WALL_LIMIT_MIN: Duration = Duration::from_secs(300);
 /// The extra time allowed for each second of faults, which usually takes less than a second to
 /// simulate.
@@ -41,6 +42,8 @@ static STOP_SIGNAL: AtomicI32 = AtomicI32::new(0);
 struct Run {
     seed: u64,
     child: Child,
+    /// The CPU time that it has used, and when that last rose.
+    used: Duration,
     since: Instant,
 }
 
@@ -56,9 +59,12 @@ impl Drop for Run {
 impl Run {
     /// The status with which it ended, or has to.
     fn outcome(&mut self, limit: Duration) -> Option<i32> {
+        if let Some(used) = cpu_time(self.child.id()).filter(|used| *used > self.used) {
+            (self.used, self.since) = (used, Instant::now());
+        }
         match self.child.try_wait() {
             Ok(Some(status)) => Some(status.code().unwrap_or(EXIT_BROKEN)),
-            Ok(None) if self.since.elapsed() < limit => None,
+            Ok(None) if self.used.max(self.since.elapsed()) < limit => None,
             Ok(None) => {
                 eprintln!("seed {}: hangs after {} s, ended", self.seed, limit.as_secs());
                 Some(EXIT_BROKEN)
@@ -69,6 +75,14 @@ impl Run {
             }
         }
     }
+}
+
+/// The user and system time of a process, which Linux reports in hundredths of a second.
+fn cpu_time(process: u32) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    let ticks: Option<u64> = times.map(|ticks| ticks.parse::<u64>().ok()).sum();
+    Some(Duration::from_millis(10 * ticks?))
 }
 
 /// Runs all seeds, some at a time.
@@ -82,7 +96,9 @@ pub fn run_all(seeds: &[u64], options: &Options) -> i32 {
         while running.len() < options.jobs {
             let Some(seed) = waiting.next() else { break };
             match start(seed, options) {
-                Ok(child) => running.push(Run { seed, child, since: Instant::now() }),
+                Ok(child) => {
+                    running.push(Run { seed, child, used: Duration::ZERO, since: Instant::now() })
+                }
                 Err(error) => {
                     eprintln!("seed {seed} cannot be started: {error}");
                     return EXIT_BROKEN;
@@ -298,6 +314,14 @@ pub fn print_violation(trace: &Trace, seed: u64, why: &str, tail: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cpu_time_of_a_process_rises_while_it_computes() {
+        let used = || cpu_time(std::process::id()).expect("the process exists");
+        let before = used();
+        while used() == before {}
+        assert!(used() > before);
+    }
 
     #[test]
     fn a_process_may_take_longer_when_things_go_wrong_for_longer() {
