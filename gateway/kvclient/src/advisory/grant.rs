@@ -127,7 +127,8 @@ impl Drop for Grant {
         if !*self.may_be_stored.get_mut() {
             return;
         }
-        let (kv, removals) = (self.kv.clone(), self.removals.clone());
+        let kv = self.kv.clone();
+        let removals = self.removals.clone();
         let removal = Removal { lock: self.lock.clone(), id: self.id.clone(), epoch_max: u64::MAX };
         removals.waiting.lock().push(removal);
         let awaited = (removals.running.begin(), kv.left_over.token());
