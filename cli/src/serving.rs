@@ -264,12 +264,14 @@ impl Serving {
         format!("postgres://quorate@{}/{}", self.sql_addr, quorate_gateway::DATABASE)
     }
 
-    /// Ends all sessions, and leaves nothing of their transactions for others to wait for.
+    /// Ends all sessions, and leaves nothing of their transactions for others to wait for. Then
+    /// ends the background tasks, which would fail once the node or its peers have no epoch.
     pub async fn end_sessions(&mut self) {
         let sessions = &mut self.sessions;
         // A task that panicked has ended, too.
         let ended = async { drop(sessions.await) };
         self.gateway.end_sessions(ended).await;
+        self.duties = None;
     }
 
     /// Leaves a cluster that goes on, so that no client and no other node is held up: waits for the
@@ -277,14 +279,12 @@ impl Serving {
     pub async fn retire(&mut self) {
         self.gateway.announce_stop().await;
         self.end_sessions().await;
-        self.duties = None;
         self.gateway.give_up_leases().await;
     }
 
     /// Stops once its sessions have ended: leaders move away, everything is flushed.
     pub async fn shut_down(self) {
         self.node.shutdown().await;
-        drop(self.duties);
         for task in self.others {
             task.abort();
         }
