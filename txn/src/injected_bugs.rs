@@ -303,6 +303,8 @@ pub enum Bug {
     OldCommitsUnbounded,
     /// E10: the locks of an ended epoch stay.
     DeadLocksKept,
+    /// P11: the commit of a node that is down expires only with its epoch.
+    DownCoordinatorAwaited,
     /// W9: an advisory lock is taken as soon as its holder's epoch has ended.
     AdvisoryGraceSkipped,
     /// W7: a commit does not validate the row of its advisory lock.

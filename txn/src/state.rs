@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorate_proto::{NodeEpoch, Timestamp, TxnId, pb};
 
+use crate::config::LEASE;
 use crate::keys::{self, KeyError, Pretty};
 use crate::leader::row_locks::Mode;
 
@@ -87,6 +88,12 @@ impl TxnMeta {
     /// holder of a ticket does not know that of the node which has run the statement.
     pub fn coordinator(&self, record: Option<&Record>) -> NodeEpoch {
         record.map_or(self.epoch, |record| record.coordinator)
+    }
+
+    /// From this time on, the coordinator sends no hint (rule P10), and the transaction expires if
+    /// that node is down (rule P11).
+    pub fn overdue_at(&self) -> Timestamp {
+        self.commit_start.bound_after(LEASE)
     }
 
     /// The transaction's place in the order of rule P13: the lesser one is older and may wait.

@@ -286,9 +286,10 @@ impl<M: Machine> Driver<M> {
         let node_of = |request: &Outgoing| self.kv.sender().known_leader(&request.key);
         let (mut hints, sends): (Vec<_>, Vec<_>) =
             sends.into_iter().partition(|(call, _)| *call == CallId::NOBODYS);
-        // While the epoch is valid, no recovery can have begun.
-        let epoch = self.machine.txn().map(|txn| txn.epoch).filter(|epoch| !epoch.is_none());
-        if epoch.is_some_and(|epoch| !self.kv.epochs().is_valid(epoch)) {
+        let may_have_expired = |txn: &TxnMeta| {
+            !self.kv.epochs().is_valid(txn.epoch) || self.kv.clock().last() >= txn.overdue_at()
+        };
+        if self.machine.txn().filter(|txn| !txn.epoch.is_none()).is_some_and(may_have_expired) {
             hints.clear();
         }
         let called: Vec<_> = sends.iter().map(|(_, request)| node_of(request)).collect();

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use quorate_proto::pb::range_request::Body;
+use quorate_txn::config::LEASE;
 
-use super::tests::{cluster, read, until, write};
-use crate::testing::FaultKind;
+use super::tests::{cluster, cluster_of, node_clock, read, until, write};
+use crate::testing::{FaultKind, TestClock};
 
 /// Lets every request pass except those that replicate a verdict.
 fn undecided(body: &Body) -> FaultKind {
@@ -46,6 +47,26 @@ async fn no_hint_is_sent_while_the_epoch_has_lapsed() {
     })));
     write(&kv, &["a", "z"], "2").await.unwrap();
     until(|| node.locks() == 0).await;
+    assert!(!node.log.lock().contains(&"hint"), "{:?}", node.log.lock());
+}
+
+/// The epoch is valid, but a recovery may have begun before the second copy of a prepare.
+#[tokio::test]
+async fn no_hint_is_sent_once_the_commit_is_overdue() {
+    let leaders = TestClock::new();
+    let (node, kv) = cluster_of(node_clock(leaders.clone()), node_clock(leaders.clone()));
+    node.split(b"m");
+    let mut is_first = true;
+    node.set_fault(Some(Box::new(move |body| {
+        if !matches!(body, Body::Prepare(_)) || !std::mem::take(&mut is_first) {
+            return FaultKind::Pass;
+        }
+        leaders.advance(LEASE + LEASE / 10);
+        FaultKind::LoseRequest
+    })));
+    write(&kv, &["a", "z"], "1").await.unwrap();
+    kv.settled().await;
+    assert!(kv.epochs().current().is_some());
     assert!(!node.log.lock().contains(&"hint"), "{:?}", node.log.lock());
 }
 

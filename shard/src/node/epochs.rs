@@ -240,13 +240,16 @@ impl Node {
     /// Waits for the end of the epochs that no rounds renew. Another leader of the meta range would
     /// begin their waits anew.
     pub(super) async fn outlast_silent_epochs(&self) {
+        let mut changes = self.epochs().changes();
+        while self.has_silent_epoch() && changes.changed().await.is_ok() {}
+    }
+
+    /// Whether an epoch is live although no peer reaches its node.
+    pub(super) fn has_silent_epoch(&self) -> bool {
         let epochs = self.epochs();
-        let mut changes = epochs.changes();
         let is_ending = |of: NodeEpoch| {
             matches!(epochs.silence(of.node), Some(Silence::Down | Silence::Unreached))
         };
-        while epochs.states().iter().filter_map(pb::EpochState::live).any(is_ending)
-            && changes.changed().await.is_ok()
-        {}
+        epochs.states().iter().filter_map(pb::EpochState::live).any(is_ending)
     }
 }

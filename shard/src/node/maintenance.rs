@@ -23,6 +23,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quorate_proto::{Placements, RangeId, pb};
 use quorate_txn::apply::ViewError;
+use quorate_txn::config::RAFT_TICK;
 use quorate_txn::recovery::AbandonedTxn;
 use tokio::time::Instant;
 
@@ -228,9 +229,13 @@ impl Node {
         }
     }
 
+    /// Looks more often while a node has just failed. Its hints hide its locks from readers, so
+    /// no request may start their recovery (rule P11).
     async fn ask_on(self: &Arc<Self>) {
+        let mut changes = self.epochs().changes();
         loop {
-            tokio::time::sleep(LOCKS_ASKED_EVERY).await;
+            let pause = if self.has_silent_epoch() { RAFT_TICK } else { LOCKS_ASKED_EVERY };
+            drop(tokio::time::timeout(pause, changes.changed()).await);
             self.ask_about_locks(LOCKS_ASKED_AGE);
         }
     }
@@ -250,7 +255,7 @@ impl Node {
     }
 
     /// Like `sweep` for locks only, and sooner. A dead coordinator leaves many locks, and a reader
-    /// would wait for them to expire one after the other (P11 counts from the first lookup).
+    /// would recover them one after the other.
     pub(super) fn ask_about_locks(self: &Arc<Self>, age: Duration) {
         let before = self.ranges.clock.now().bound_before(age);
         self.finish_leftovers(&self.asking, self.active(), |replica| Ok(replica.old_locks(before)));

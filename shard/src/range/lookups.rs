@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
+use quorate_proto::epochs::Silence;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{NodeEpoch, Timestamp, pb};
 use quorate_txn::config::LOOKUP_WAIT;
+use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys;
 use quorate_txn::state::{Record, TxnMeta};
 use tokio::time::Instant;
@@ -26,6 +28,16 @@ struct Look {
 }
 
 impl Replica {
+    /// Whether the commits of an epoch are probably left unfinished, so that nobody should wait for
+    /// them.
+    pub(super) fn has_left_commits(&self, coordinator: NodeEpoch) -> bool {
+        let epochs = &self.node.epochs;
+        let is_unreached = !coordinator.is_none()
+            && matches!(epochs.silence(coordinator.node), Some(Silence::Unreached | Silence::Down))
+            && !Bug::DownCoordinatorAwaited.is_injected();
+        is_unreached || epochs.has_ended(coordinator)
+    }
+
     /// Returns when the transaction is decided or has expired, or after the time asked for.
     pub(crate) async fn lookup(
         &self,
@@ -45,6 +57,7 @@ impl Replica {
         let mut may_inquire = txn.commit_start < self.node.clock.now().bound_before(LOOKUP_WAIT);
         let mut inquiry = std::pin::pin!(Fuse::terminated());
         let mut is_denied = false;
+        let mut epoch_changes = None;
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
@@ -67,12 +80,17 @@ impl Replica {
             if !is_inquiring && now() >= until {
                 return Ok(Answer::Lookup(answer));
             }
+            // Most look-ups do not wait. This one looks again, so that it misses no change.
+            let Some(epoch_changes) = &mut epoch_changes else {
+                epoch_changes = Some(self.node.epochs.changes());
+                continue;
+            };
             // In any case the look-up is answered anew.
             tokio::select! {
                 biased;
                 denied = &mut inquiry => is_denied = !denied.is_empty(),
                 () = changed => {}
-                () = self.node.epochs.ended(coordinator.unwrap_or_default()) => {}
+                Ok(()) = epoch_changes.changed() => {}
                 () = tokio::time::sleep_until(until.min(now() + holds_for)), if !is_inquiring => {}
             }
         }
@@ -100,13 +118,24 @@ impl Replica {
             let record =
                 view.record_again(&txn.anchor, txn.id, known).map_err(|e| self.broken(&e))?;
             let now = self.node.clock.monotonic();
-            let is_gone = |coordinator| is_denied || self.node.epochs.has_ended(coordinator);
+            let clock = self.node.clock.now();
+            let is_overdue = clock >= txn.overdue_at();
+            // These commits take long by nature, and last as long as a row lock.
+            let is_long = record.is_some_and(Record::is_open) || leader.has_part_at(&txn.anchor);
+            let is_gone = |coordinator| match is_overdue && !is_long {
+                true => is_denied || self.has_left_commits(coordinator),
+                false => is_denied || self.node.epochs.has_ended(coordinator),
+            };
             let mut answer = leader.lookup(txn, record, now, is_gone)?;
             leader.push((txn, record), push_to, &mut answer);
             let (coordinator, holds_for) = match txn.coordinator(record) {
                 _ if record.is_some_and(Record::is_prepared) => (None, LOOKUP_WAIT),
                 NodeEpoch::NONE => (None, leader.expires_at(txn.id).saturating_sub(now)),
-                coordinator => (Some(coordinator), LOOKUP_WAIT),
+                coordinator if is_overdue => (Some(coordinator), LOOKUP_WAIT),
+                coordinator => {
+                    let left = txn.overdue_at().to_duration().saturating_sub(clock.to_duration());
+                    (Some(coordinator), left.min(LOOKUP_WAIT))
+                }
             };
             Look { answer, coordinator, holds_for }
         };

@@ -266,8 +266,11 @@ impl Replica {
                 }
                 Attempt::Changed(error) => (deadline, error),
                 Attempt::Wait(waiting) => {
-                    let until = match waiting.on {
+                    let until = match &waiting.on {
                         WaitOn::InFlight(_) => deadline,
+                        WaitOn::Lock(txn, _) if self.has_left_commits(txn.epoch) => {
+                            return Err(waiting.give_up());
+                        }
                         WaitOn::Lock(..)
                         | WaitOn::Part(..)
                         | WaitOn::Reservation(..)

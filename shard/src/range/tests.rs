@@ -117,14 +117,15 @@ impl Cluster for Around {
         }
     }
 
-    /// No gateway runs anything. That of node 3 never answers, and its epoch ends meanwhile.
+    /// No gateway runs anything. That of node 3 never answers, and its epoch ends meanwhile. A call
+    /// to that of node 4 fails.
     async fn inquire(&self, epoch: quorate_proto::NodeEpoch, ids: &[TxnId]) -> Vec<TxnId> {
         if epoch.node == NodeId(3) {
             let row = pb::EpochState { node_id: 3, ended: epoch.number, ..Default::default() };
             self.0.upgrade().expect("it runs").epochs.learn(&[row]);
             std::future::pending::<()>().await;
         }
-        ids.to_vec()
+        if epoch.node == NodeId(4) { Vec::new() } else { ids.to_vec() }
     }
 
     async fn flush(&self) -> Result<(), pb::RangeError> {

@@ -604,7 +604,7 @@ fn of_local_trouble() -> [Plant; 6] {
 }
 
 /// The plants that break the promises between nodes, and what rests on them.
-fn of_promises() -> [Plant; 10] {
+fn of_promises() -> [Plant; 11] {
     use super::scenario::Fault::{BriefCutOff, RestartBehindACut, RestartBehindAllCuts};
     let idle = |fault| Scenario::new(&[], &[fault]);
     [
@@ -625,6 +625,12 @@ fn of_promises() -> [Plant; 10] {
             "E7",
             &[Bug::CopiesOutliveEpoch],
             Scenario::of_script(Script::StaleCopy),
+        ),
+        plant(
+            "down-coordinator-awaited",
+            "P11",
+            &[Bug::DownCoordinatorAwaited],
+            Scenario::of_script(Script::HalfPrepared),
         ),
         plant(
             "dead-locks-kept",

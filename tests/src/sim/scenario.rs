@@ -140,6 +140,8 @@ pub enum Script {
     StaleCopy,
     /// A gateway's epoch ends before it learns that its commit has succeeded.
     LostAnswer,
+    /// A gateway is cut off between the prepares of a commit.
+    HalfPrepared,
     /// A gateway is cut off while it holds a row lock.
     HeldRow,
     /// A leader crashes with a row lock.

@@ -367,7 +367,7 @@ impl Coordinator {
             // If the coordinator never learns the verdict, it must not look alive for ever.
             out.push(Action::SetTimer { timer: TimerId::GiveUp, at: now + FINISH_DEADLINE });
             self.add_and_send(Work::Verdict(Verdict::Committed(ts)), out);
-            // With an epoch, the driver drops the hints unless that is still valid.
+            // With an epoch, the driver drops the hints if the transaction may have expired.
             if !heartbeats::may_look_dead(&self.plan.txn, now.saturating_sub(self.prepared_since)) {
                 self.hint(ts, out);
             }

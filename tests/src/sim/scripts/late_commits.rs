@@ -1,16 +1,18 @@
 //! A gateway fails while its commit is late. That commit must not be applied after a constraint was
-//! added, or after its client was told of an abort (rules E3, E8, E9, N9 and N12).
+//! added, or after its client got an abort (rules E3, E8, E9, N9 and N12). Nor must it hold up
+//! readers (rule P11).
 
 use std::time::Duration;
 
 use quorate_planner::error::SqlState;
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 
-use super::{AFTERMATH, Stuck};
+use super::{AFTERMATH, LONG_CUT_MS, Stuck};
+use crate::sim::budgets::{self, Work};
 use crate::sim::client::Failed;
 use crate::sim::faults::Faults;
 use crate::sim::filter::Filter;
-use crate::sim::scenario::{Exit, Lag};
+use crate::sim::scenario::{Exit, Lag, Outage};
 use crate::sim::{runtime, system};
 
 /// The number of the machine whose commit is late.
@@ -124,6 +126,35 @@ impl Faults {
             && !rows.is_empty()
         {
             self.trace.violation(format_args!("{table} has a row although its commit got {error}"));
+        }
+        Ok(())
+    }
+
+    /// One of two prepares has arrived when the gateway is cut off, and the other comes late.
+    pub(super) async fn read_beside_half_prepared_commit(&self) -> Result<(), Stuck> {
+        let (table, range) = self.table_at_second().await?;
+        let mut reader = self.connect(1)?;
+        let mut writer = self.connect(WRITER)?;
+        writer.query("SET quorate.repeat_transactions = off").await?;
+        writer.query("BEGIN").await?;
+        writer.query(&format!("INSERT INTO {table} VALUES (-1, 0), (1, 0)")).await?;
+        self.net.set_filter(Some(Filter::Calls { from: WRITER, range }));
+        let commit = runtime::spawn(async move { writer.query("COMMIT").await.is_ok() });
+        runtime::pause(STEP).await;
+        self.isolate(WRITER, LONG_CUT_MS);
+
+        let read = format!("TABLE {table}");
+        let budget = budgets::of(&[Outage::Kill], Work::Rows);
+        let Some(before) = runtime::within(budget, reader.query(&read)).await.transpose()? else {
+            self.trace.violation(format_args!("a lost commit keeps {table} for over {budget:?}"));
+            return Ok(());
+        };
+        self.net.set_filter(None);
+        self.net.mend_all();
+        runtime::within(RETURN_TIME, commit).await;
+        runtime::pause(AFTERMATH).await;
+        if !before.is_empty() || !reader.query(&read).await?.is_empty() {
+            self.trace.violation(format_args!("{table} has a row of a commit that was aborted"));
         }
         Ok(())
     }

@@ -55,6 +55,7 @@ impl Faults {
                 Script::LaggingSuccessor => self.write_below_last_read().await,
                 Script::StaleCopy => self.change_copies_behind_cut().await,
                 Script::LostAnswer => self.lose_answer_to_commit().await,
+                Script::HalfPrepared => self.read_beside_half_prepared_commit().await,
                 Script::HeldRow => self.wait_for_row_behind_cuts().await,
                 Script::LostRow => self.take_row_from_new_leader().await,
                 Script::SilentWriter => self.lock_table_behind_cut().await,
