@@ -335,7 +335,7 @@ impl Epochs {
         self.update(|known| std::mem::replace(&mut known.silent, silent) != known.silent);
     }
 
-    /// What is known of a node if it is silent. That is a hint, and permits taking nothing.
+    /// What is known of a node if it is silent. That is a hint, and frees no lock.
     pub fn silence(&self, node: NodeId) -> Option<Silence> {
         self.known().silent.get(&node).copied()
     }

@@ -91,7 +91,7 @@ impl TxnMeta {
     }
 
     /// From this time on, the coordinator sends no hint (rule P10), and the transaction expires if
-    /// that node is down (rule P11).
+    /// no peer reaches that node (rule P11).
     pub fn overdue_at(&self) -> Timestamp {
         self.commit_start.bound_after(LEASE)
     }
