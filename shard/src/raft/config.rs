@@ -144,8 +144,12 @@ pub const LOG_KEPT_ENTRIES_MAX: u64 = 50_000;
 pub const LOG_KEPT_BYTES_MAX: u64 = 4 << 30;
 /// A node that has received a snapshot may be silent for so long, because it installs it.
 pub const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Followers keep this many entries, to serve lagging replicas if they become leader.
-pub const FOLLOWER_TAIL_ENTRIES: u64 = 2_000;
+/// Followers keep their part of so many last bytes of the node's log, or of the last
+/// [`COMPACT_EVERY`] if that is more. They serve lagging replicas from it if they become leader.
+pub const FOLLOWER_TAIL_BYTES: u64 = 16 << 20;
+/// raft-engine moves fewer old entries than these to a newer file without naming their group. So a
+/// follower keeps that many at any age, and a cold range needs no snapshot for one missed write.
+pub const PINNING_ENTRIES_MIN: u64 = 32;
 /// The log is truncated once this many entries can be removed.
 pub const COMPACT_ENTRIES_MIN: u64 = 256;
 /// An entry of this size belongs to a load.

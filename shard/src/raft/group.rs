@@ -96,7 +96,10 @@ pub(crate) struct Group {
     pub durable: u64,
     /// The commit indexes at the last two looks at the log, the older one first (rule N10).
     pub commit_marks: [u64; 2],
-    pub pinned: bool,
+    /// While the group pins old log files: the index up to which its log must be cut (rule S6).
+    pub pinned_upto: Option<u64>,
+    /// The last indexes when the node's log began its last two tails, the older one first.
+    pub tail_marks: [u64; 2],
     /// The bytes of the entries of loads that are still in the log, and the index of the last one.
     pub bulk_bytes: usize,
     pub bulk_upto: u64,
@@ -191,7 +194,8 @@ impl Group {
             deferred: Deferred::default(),
             durable,
             commit_marks: [durable; 2],
-            pinned: false,
+            pinned_upto: None,
+            tail_marks: [0; 2],
             bulk_bytes: 0,
             bulk_upto: 0,
             large_appends: LargeAppends::default(),

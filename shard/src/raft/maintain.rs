@@ -26,6 +26,7 @@ impl Worker {
         let mut unflushed = false;
         let mut urgent = false;
         let awaited = self.awaited_nodes(now);
+        self.mark_tails();
         for group in self.groups.values_mut().filter(|group| group.initialised()) {
             let needed = needed_after(&self.node, group, &awaited);
             let outcome = read_back(&self.node, group);
@@ -37,8 +38,9 @@ impl Worker {
             unflushed |= behind > 0;
             urgent |= group.bulk_bytes >= BULK_FLUSH_BYTES && group.durable < group.bulk_upto;
             urgent |= behind > UNFLUSHED_ENTRIES_MAX;
-            urgent |= group.pinned && behind > 0 && group.durable < needed;
-            group.pinned &= behind > 0;
+            let begins = group.raw.store().truncated().index;
+            group.pinned_upto.take_if(|upto| *upto <= begins);
+            urgent |= group.pinned_upto.is_some_and(|upto| group.durable < upto.min(needed));
         }
         self.look_after_followers(now);
         self.question_leaders(now);
@@ -48,6 +50,17 @@ impl Worker {
         }
         if self.number == 0 {
             self.purge();
+        }
+    }
+
+    /// Bounds the tails of all followers together, however many there are.
+    fn mark_tails(&mut self) {
+        let logged = self.node.metrics.log_bytes.load(Ordering::Relaxed);
+        if logged >= self.tails_marked_at + FOLLOWER_TAIL_BYTES {
+            self.tails_marked_at = logged;
+            for group in self.groups.values_mut() {
+                group.tail_marks = [group.tail_marks[1], group.last_index()];
+            }
         }
     }
 
@@ -130,15 +143,15 @@ fn needed_after(node: &NodeShared, group: &Group, awaited: &[NodeId]) -> u64 {
 /// How far this group's log may be cut: what is durable here, and what the slowest replica has
 /// unless it is too far behind; followers keep a tail for when they lead.
 fn cut_upto(group: &Group) -> u64 {
-    if group.pinned {
+    if group.pinned_upto.is_some() {
         return group.durable;
     }
     let last = group.last_index();
     let floor = last.saturating_sub(LOG_KEPT_ENTRIES_MAX);
     let kept_for = match group.leading() {
         true => group.raw.raft.prs().iter().map(|(_, p)| p.matched).min().unwrap_or(last),
-        false if has_load(group) => group.bulk_upto.max(last.saturating_sub(FOLLOWER_TAIL_ENTRIES)),
-        false => last.saturating_sub(FOLLOWER_TAIL_ENTRIES),
+        false if has_load(group) => group.bulk_upto.max(group.tail_marks[0]),
+        false => group.tail_marks[0].min(last.saturating_sub(PINNING_ENTRIES_MIN - 1)),
     };
     group.durable.min(kept_for.max(floor))
 }
@@ -146,7 +159,11 @@ fn cut_upto(group: &Group) -> u64 {
 fn cut(node: &NodeShared, group: &mut Group, needed_after: u64) -> Result<(), String> {
     let upto = cut_upto(group).min(needed_after);
     let begins = group.raw.store().truncated().index;
-    let worth = if group.pinned || has_load(group) { 1 } else { COMPACT_ENTRIES_MIN };
+    let worth = match begins < group.tail_marks[0] {
+        _ if group.pinned_upto.is_some() || has_load(group) => 1,
+        true => PINNING_ENTRIES_MIN,
+        false => COMPACT_ENTRIES_MIN,
+    };
     if upto < begins + worth {
         return Ok(());
     }

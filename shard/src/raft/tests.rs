@@ -5,6 +5,7 @@ mod busy;
 mod catching_up;
 mod deferring;
 mod harness;
+mod logs;
 mod members;
 mod merges;
 mod quiet;
@@ -738,6 +739,14 @@ fn random_faults_lose_nothing_acknowledged() {
 impl Cluster {
     fn metric_of(&self, node: u64, name: &str) -> u64 {
         self.nodes[&node].metric(name)
+    }
+
+    /// Splits [`RANGE`] at a key, and returns the right half when it takes writes.
+    fn split_off(&mut self, key: &str, id: u64) -> RangeId {
+        let leader = self.wait_writable(RANGE);
+        self.propose(leader, RANGE, &format!("split:{key}:{id}:{}", 100 * id)).unwrap();
+        self.wait_writable(RangeId(id));
+        RangeId(id)
     }
 
     fn change(

@@ -62,6 +62,8 @@ pub(crate) struct Worker {
     pub deferred_bytes: usize,
     pub failed: Option<String>,
     pub next_look: Duration,
+    /// The bytes that the node had logged when the groups' tails were last marked.
+    pub tails_marked_at: u64,
     pub early_votes: VecDeque<(Duration, pb::RaftMessage)>,
     next_tick: Duration,
     pub ticks: u64,
@@ -89,6 +91,7 @@ impl Worker {
             deferred_bytes: 0,
             failed: None,
             next_look: Duration::ZERO,
+            tails_marked_at: 0,
             early_votes: VecDeque::new(),
             next_tick: Duration::ZERO,
             ticks: 0,
@@ -184,7 +187,7 @@ impl Worker {
             }
             Input::Pinned { range } => {
                 if let Some(group) = self.groups.get_mut(&range) {
-                    group.pinned = true;
+                    group.pinned_upto.get_or_insert(group.state.applied_index);
                 }
             }
             Input::Remove { range, peer } => self.remove_peer(range, peer, now),
