@@ -26,6 +26,11 @@ type PlainFile = <DefaultFileSystem as FileSystem>::Handle;
 type PlainReader = <DefaultFileSystem as FileSystem>::Reader;
 type PlainWriter = <DefaultFileSystem as FileSystem>::Writer;
 
+/// New space is filled with zeros only after a write below this size, to spare most of a load.
+const SMALL_WRITE_BYTES: usize = 64 << 10;
+/// The step in which raft-engine extends a file, unless one write needs more.
+const FILLED_BYTES_MAX: usize = 2 << 20;
+
 /// The files of one log.
 #[derive(Debug)]
 pub(super) struct LogFiles {
@@ -107,7 +112,7 @@ impl FileSystem for LogFiles {
             // The one before was synced when it was closed.
             self.written.lock()[queue as usize] = Arc::downgrade(&file);
         }
-        Ok(LogWriter { writer, file })
+        Ok(LogWriter { writer, file, last_bytes: 0 })
     }
 }
 
@@ -158,6 +163,8 @@ impl Handle for LogFile {
 pub(super) struct LogWriter {
     writer: PlainWriter,
     file: Arc<LogFile>,
+    /// The size of the last write.
+    last_bytes: usize,
 }
 
 impl LogWriter {
@@ -172,6 +179,7 @@ impl LogWriter {
 impl Write for LogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.writer.write(bytes)?;
+        self.last_bytes = written;
         self.stands()?;
         Ok(written)
     }
@@ -194,7 +202,15 @@ impl WriteExt for LogWriter {
         self.stands().map(drop)
     }
 
+    /// A sync into space that is only allocated writes the inode too.
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
-        self.writer.allocate(offset, size)
+        self.writer.allocate(offset, size)?;
+        let takes_commits = matches!(self.file.place, Some((Queue::Append, _)));
+        if !takes_commits || self.last_bytes >= SMALL_WRITE_BYTES || size > FILLED_BYTES_MAX {
+            return Ok(());
+        }
+        let mut filler = DefaultFileSystem.new_writer(self.file.file.clone())?;
+        filler.seek(SeekFrom::Start(offset as u64))?;
+        filler.write_all(&vec![0; size])
     }
 }
