@@ -171,12 +171,12 @@ pub const TRANSFER_TICKS_MAX: u32 = ELECTION_TICKS;
 /// A merge that cannot be applied for this many ticks never will be: the replica needs a snapshot.
 pub const HELD_TICKS_MAX: u32 = 2 * ELECTION_TICKS;
 
-/// A follower that commits do not wait for gets its entries at most once in this time, so that it
-/// writes and syncs them in batches. If another follower fails, commits wait this long once.
+/// How long entries that no commit waits for may wait for a frame, and then for a sync, and their
+/// answer for a frame again (rule S12). If another follower fails, commits pay that once.
 pub const SPARE_FOLLOWER_PERIOD: Duration = Duration::from_millis(32);
 /// A worker looks for postponed messages and held proposals after this time.
 pub const WAKE_AFTER: Duration = Duration::from_millis(8);
-/// Entries of more bytes than these are worth a frame of their own.
+/// Entries of more bytes than these are worth a frame and a sync of their own.
 pub const POSTPONED_BYTES_MAX: usize = 128 << 10;
 
 /// Frames waiting for one peer at most; more are dropped (Raft sends again).

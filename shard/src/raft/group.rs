@@ -606,6 +606,7 @@ impl Group {
             support: 0,
             released_term: 0,
             asks_release: false,
+            is_spare: false,
         };
         Some((node, envelope))
     }

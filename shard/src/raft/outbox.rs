@@ -1,6 +1,6 @@
 //! [`Outbox`]: what a pass of a worker sends to other nodes, in frames that fit their streams.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use prost::Message as _;
@@ -10,6 +10,7 @@ use quorate_txn::injected_bugs::Bug;
 
 use super::config::{FRAME_BYTES_MAX, POSTPONED_BYTES_MAX, SPARE_FOLLOWER_PERIOD};
 use super::handle::NodeShared;
+use super::postponed::Postponed;
 use super::shared::RaftMetrics;
 
 /// Frames of this pass, by peer node.
@@ -37,13 +38,6 @@ struct Peer {
 }
 
 #[derive(Default)]
-struct Postponed {
-    messages: Vec<pb::RaftMessage>,
-    ranges: BTreeSet<u64>,
-    bytes: usize,
-}
-
-#[derive(Default)]
 struct Frame {
     frame: pb::RaftFrame,
     bytes: usize,
@@ -58,8 +52,10 @@ impl Peer {
         frame.frame.messages.push(message);
     }
 
-    fn add_postponed(&mut self) {
-        for message in std::mem::take(&mut self.postponed).messages {
+    /// Appends that get a frame of their own have waited enough, and the peer must not keep them.
+    fn add_postponed(&mut self, joins_others: bool) {
+        for mut message in std::mem::take(&mut self.postponed).messages {
+            message.is_spare &= joins_others;
             self.add(Lane::Data, message);
         }
     }
@@ -76,12 +72,11 @@ impl Peer {
 }
 
 impl Outbox {
-    /// Adds a message that leaves in this pass. The postponed messages of other ranges stay, since
-    /// the peer would have to sync its log for them.
+    /// Adds a message that leaves in this pass.
     pub fn push(&mut self, node: NodeId, message: pb::RaftMessage) {
         let peer = self.peers.entry(node).or_default();
         if peer.postponed.ranges.contains(&message.range_id) {
-            peer.add_postponed();
+            peer.add_postponed(true);
         }
         peer.add(Lane::Data, message);
     }
@@ -91,17 +86,14 @@ impl Outbox {
         self.peers.entry(node).or_default().add(Lane::Control, message);
     }
 
-    /// Adds a message that nobody waits for.
+    /// Adds a message that nobody waits for. It joins the next data frame to that node (rule S12).
     pub fn push_for_later(&mut self, node: NodeId, message: pb::RaftMessage) {
-        let postponed = &mut self.peers.entry(node).or_default().postponed;
-        postponed.bytes += message.encoded_len();
-        postponed.ranges.insert(message.range_id);
-        postponed.messages.push(message);
+        self.peers.entry(node).or_default().postponed.push(message);
     }
 
     pub fn push_heartbeat(&mut self, node: NodeId, heartbeat: pb::PairHeartbeat) {
         let peer = self.peers.entry(node).or_default();
-        peer.add_postponed();
+        peer.add_postponed(false);
         let last = peer.last(Lane::Control, |frame| frame.frame.heartbeat.is_none());
         last.frame.heartbeat = Some(heartbeat);
     }
@@ -111,21 +103,29 @@ impl Outbox {
         self.is_timer_set = false;
     }
 
+    /// Has a timer wake the worker soon.
+    pub fn set_timer(&mut self, of: &NodeShared, worker: usize) {
+        if !std::mem::replace(&mut self.is_timer_set, true) {
+            of.timers[worker].notify_one();
+        }
+    }
+
     /// Sends what is due. `worker` is the number of the owner.
     pub fn flush(&mut self, of: &NodeShared, worker: usize, now: Duration) {
         for (to, peer) in &mut self.peers {
-            if !peer.postponed.messages.is_empty() {
-                if now >= peer.rests_until || peer.postponed.bytes >= POSTPONED_BYTES_MAX {
-                    peer.add_postponed();
-                    peer.rests_until = now + SPARE_FOLLOWER_PERIOD;
-                } else if !std::mem::replace(&mut self.is_timer_set, true) {
-                    of.timers[worker].notify_one();
-                }
+            let joins_others = !peer.frames[Lane::Data as usize].is_empty();
+            let is_due = now >= peer.rests_until || peer.postponed.bytes >= POSTPONED_BYTES_MAX;
+            if !peer.postponed.messages.is_empty() && (joins_others || is_due) {
+                peer.add_postponed(joins_others);
+                peer.rests_until = now + SPARE_FOLLOWER_PERIOD;
             }
             for lane in [Lane::Data, Lane::Control] {
                 let frames = peer.frames[lane as usize].drain(..);
                 frames.for_each(|Frame { frame, .. }| of.send(*to, lane, frame));
             }
+        }
+        if self.peers.values().any(|peer| !peer.postponed.messages.is_empty()) {
+            self.set_timer(of, worker);
         }
     }
 }

@@ -10,6 +10,7 @@ mod members;
 mod merges;
 mod quiet;
 mod real;
+mod spare;
 
 use std::time::Duration;
 
@@ -741,10 +742,10 @@ impl Cluster {
         self.nodes[&node].metric(name)
     }
 
-    /// Splits [`RANGE`] at a key, and returns the right half when it takes writes.
+    /// Splits a range of three replicas at a key, and returns the right half when it takes writes.
     fn split_off(&mut self, key: &str, id: u64) -> RangeId {
         let leader = self.wait_writable(RANGE);
-        self.propose(leader, RANGE, &format!("split:{key}:{id}:{}", 100 * id)).unwrap();
+        self.propose(leader, RANGE, &format!("split:{key}:{id}:{id}01,{id}02,{id}03")).unwrap();
         self.wait_writable(RangeId(id));
         RangeId(id)
     }

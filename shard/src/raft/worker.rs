@@ -26,6 +26,7 @@ use super::handle::{Input, NodeShared};
 use super::held::Proposal;
 use super::machine::{ProposeError, RoleEvent};
 use super::outbox::Outbox;
+use super::postponed::SpareAppends;
 use super::shared::RaftMetrics;
 use super::start::Tombstone;
 use crate::log::LogBatch;
@@ -53,6 +54,7 @@ pub(crate) struct Worker {
     pub rested: BTreeMap<RangeId, Duration>,
     pub rng: StdRng,
     pub outbox: Outbox,
+    pub spare_appends: SpareAppends,
     pub dirty: BTreeSet<RangeId>,
     /// The groups that are not quiet, and some that were not at the last tick.
     pub awake: BTreeSet<RangeId>,
@@ -85,6 +87,7 @@ impl Worker {
             rested: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             outbox: Outbox::default(),
+            spare_appends: SpareAppends::default(),
             dirty: BTreeSet::new(),
             awake: BTreeSet::new(),
             doomed: BTreeSet::new(),
@@ -123,6 +126,7 @@ impl Worker {
             return false;
         }
         self.follow_rounds(now);
+        self.look_after_spare_appends(now);
         self.tick_if_due(now);
         for _ in 0..ROUNDS_PER_PASS_MAX {
             if self.dirty.is_empty() || self.failed.is_some() {
@@ -154,9 +158,7 @@ impl Worker {
             }
             Input::Frame { from, messages, heartbeat } => {
                 self.contacts.of(from).heard_at = now;
-                for message in messages {
-                    self.on_message(message, None, now);
-                }
+                messages.into_iter().for_each(|message| self.receive(message, now));
                 if let Some(heartbeat) = heartbeat {
                     self.on_heartbeat(from, heartbeat, now);
                 }
@@ -194,7 +196,10 @@ impl Worker {
             Input::RemoveMerged { range, awaited_by } => self.remove(range, Some(awaited_by), now),
             Input::RemoveIfEnded { range, newer } => self.remove_if_ended(range, &newer, now),
             Input::Resume { range } => self.resume(range),
-            Input::CatchUp { range, index } => self.catch_up(range, index),
+            Input::CatchUp { range, index } => {
+                self.hurry_spare_appends(range, now);
+                self.catch_up(range, index);
+            }
             Input::CommitLog { range } => self.commit_log(range, now),
             Input::Status { range, answer } => self.status(range, answer),
             Input::Stop => self.stopping = true,
@@ -430,6 +435,12 @@ impl Worker {
             let envelope = pb::RaftMessage { entry_data, support, ..envelope };
             match message.get_msg_type() {
                 MessageType::MsgAppend if group.is_spare(message.to) => {
+                    let envelope = pb::RaftMessage { is_spare: true, ..envelope };
+                    self.outbox.push_for_later(node, envelope);
+                }
+                MessageType::MsgAppendResponse
+                    if !message.reject && self.spare_appends.unhurried.contains(&range) =>
+                {
                     self.outbox.push_for_later(node, envelope);
                 }
                 MessageType::MsgAppend
