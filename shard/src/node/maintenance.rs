@@ -229,8 +229,8 @@ impl Node {
         }
     }
 
-    /// Looks more often while a node has just failed. Its hints hide its locks from readers, so
-    /// no request may start their recovery (rule P11).
+    /// Looks more often while a node has just failed. Readers pass its hinted locks, and so do not
+    /// start their recovery (rule P11).
     async fn ask_on(self: &Arc<Self>) {
         let mut changes = self.epochs().changes();
         loop {

@@ -172,7 +172,7 @@ pub const TRANSFER_TICKS_MAX: u32 = ELECTION_TICKS;
 pub const HELD_TICKS_MAX: u32 = 2 * ELECTION_TICKS;
 
 /// How long entries that no commit waits for may wait for a frame, and then for a sync, and their
-/// answer for a frame again (rule S12). If another follower fails, commits pay that once.
+/// answer for a frame again (rule S12). If another follower fails, commits wait that long once.
 pub const SPARE_FOLLOWER_PERIOD: Duration = Duration::from_millis(32);
 /// A worker looks for postponed messages and held proposals after this time.
 pub const WAKE_AFTER: Duration = Duration::from_millis(8);

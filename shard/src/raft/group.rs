@@ -98,7 +98,8 @@ pub(crate) struct Group {
     pub commit_marks: [u64; 2],
     /// While the group pins old log files: the index up to which its log must be cut (rule S6).
     pub pinned_upto: Option<u64>,
-    /// The last indexes when the node's log began its last two tails, the older one first.
+    /// The log's last index at the last two marks, the older one first. The worker sets a mark
+    /// whenever the node has logged another `FOLLOWER_TAIL_BYTES`.
     pub tail_marks: [u64; 2],
     /// The bytes of the entries of loads that are still in the log, and the index of the last one.
     pub bulk_bytes: usize,

@@ -1,7 +1,7 @@
 //! Appends that no commit waits for share a sync that the worker makes anyway (rule S12).
 //!
 //! # Invariants
-//! * Raft has not seen a kept append, so keeping it cannot be told from a slow network.
+//! * Raft has not seen a kept append, so keeping it has the effect of a slow network.
 //! * Any other message of a range in a frame follows the appends that are kept for it.
 //! * While some are kept, a timer is set.
 

@@ -28,9 +28,8 @@ struct Look {
 }
 
 impl Replica {
-    /// Whether the commits of an epoch are probably left unfinished, so that nobody should wait for
-    /// them.
-    pub(super) fn has_left_commits(&self, coordinator: NodeEpoch) -> bool {
+    /// Whether a coordinator's epoch has ended, or no peer reaches its node. It may still run.
+    pub(super) fn has_coordinator_failed(&self, coordinator: NodeEpoch) -> bool {
         let epochs = &self.node.epochs;
         let is_unreached = !coordinator.is_none()
             && matches!(epochs.silence(coordinator.node), Some(Silence::Unreached | Silence::Down))
@@ -123,7 +122,7 @@ impl Replica {
             // These commits take long by nature, and last as long as a row lock.
             let is_long = record.is_some_and(Record::is_open) || leader.has_part_at(&txn.anchor);
             let is_gone = |coordinator| match is_overdue && !is_long {
-                true => is_denied || self.has_left_commits(coordinator),
+                true => is_denied || self.has_coordinator_failed(coordinator),
                 false => is_denied || self.node.epochs.has_ended(coordinator),
             };
             let mut answer = leader.lookup(txn, record, now, is_gone)?;

@@ -268,7 +268,7 @@ impl Replica {
                 Attempt::Wait(waiting) => {
                     let until = match &waiting.on {
                         WaitOn::InFlight(_) => deadline,
-                        WaitOn::Lock(txn, _) if self.has_left_commits(txn.epoch) => {
+                        WaitOn::Lock(txn, _) if self.has_coordinator_failed(txn.epoch) => {
                             return Err(waiting.give_up());
                         }
                         WaitOn::Lock(..)
