@@ -14,12 +14,12 @@ use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::{LocalNetwork, Network, OpenError, Start, Storage};
 use quorate_txn::clock::PhysicalClock;
 use quorate_txn::config::check_max_clock_offset;
-use tempfile::TempDir;
 
 use crate::args::DemoArgs;
 use crate::clock;
 use crate::output::say;
-use crate::process::{private_folder, random_word, stop_signal};
+use crate::private_folder::PrivateFolder;
+use crate::process::{random_word, stop_signal};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
 /// Block cache of all nodes together.
@@ -41,7 +41,7 @@ pub struct Cluster {
     password: Option<String>,
     /// Whether the folder had no data at the start.
     is_new: bool,
-    _removed_at_the_end: Option<TempDir>,
+    _removed_at_the_end: Option<PrivateFolder>,
 }
 
 /// Serves with the shell, or until SIGTERM or SIGINT. Returns the exit code.
@@ -93,7 +93,7 @@ impl Cluster {
         let (folder, temporary) = match &args.data_dir {
             Some(folder) => (folder.clone(), None),
             None => {
-                let temporary = private_folder("quorate-demo-", &std::env::temp_dir())?;
+                let temporary = PrivateFolder::create("quorate-demo-", &std::env::temp_dir())?;
                 (temporary.path().to_path_buf(), Some(temporary))
             }
         };

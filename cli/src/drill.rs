@@ -14,7 +14,7 @@ use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 use crate::args::DrillArgs;
 use crate::demo::Cluster;
 use crate::output::say;
-use crate::process::unless_stopped;
+use crate::process::StopSignals;
 use crate::serving::ServeError;
 
 /// Rows are compared as text, so both sessions print values the same way, whatever defaults their
@@ -177,8 +177,10 @@ pub async fn run(args: DrillArgs) -> Result<u8, DrillError> {
         // A wrong address fails before the restore, which can take long.
         connect(source).await?;
     }
+    let signals = StopSignals::catch().map_err(ServeError::from)?;
     let cluster = Cluster::private(args.nodes).await?;
-    let result = unless_stopped(restore_and_compare(&args, &cluster, source.as_ref())).await;
+    let work = restore_and_compare(&args, &cluster, source.as_ref());
+    let result = signals.unless_stopped(work).await;
     cluster.end().await;
     result.ok_or(DrillError::Interrupted)?.map(|is_equal| u8::from(!is_equal))
 }

@@ -26,6 +26,8 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::args::ExportArgs;
 use crate::output::say;
+use crate::private_folder::PrivateFolder;
+use crate::process::StopSignals;
 use crate::{clock, output, process, recover};
 
 /// How often the other members are given up, until the copy of an old folder has jumped.
@@ -149,13 +151,14 @@ async fn leave_out_damaged(gateway: &Gateway, is_allowed: bool) -> Result<(), Ex
 /// # Errors
 /// [`ExportError`]
 pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
-    process::unless_stopped(Box::pin(export(args))).await.ok_or(ExportError::Interrupted)?
+    let signals = StopSignals::catch()?;
+    let parent = args.work_dir.clone().unwrap_or_else(std::env::temp_dir);
+    let copy = PrivateFolder::create("quorate-export-", &parent)?;
+    Box::pin(export(&args, copy.path(), signals)).await
 }
 
-async fn export(args: ExportArgs) -> Result<(), ExportError> {
-    let parent = args.work_dir.unwrap_or_else(std::env::temp_dir);
-    let copy = process::private_folder("quorate-export-", &parent)?;
-    let (id, disk) = copy_node(&args.data_dir, copy.path())?;
+async fn export(args: &ExportArgs, copy: &Path, signals: StopSignals) -> Result<(), ExportError> {
+    let (id, disk) = copy_node(&args.data_dir, copy)?;
     let storage = Storage::Open(disk);
     let network = LocalNetwork::new();
     let clock = clock::of_this_process();
@@ -196,16 +199,17 @@ async fn export(args: ExportArgs) -> Result<(), ExportError> {
     };
     let recovered = async { Ok::<_, ExportError>(recovery.carry_out(&lost).await?) };
     let ((node, _duties, gateway), plan) = futures::try_join!(serving, recovered)?;
-    futures::try_join!(gateway.until_ready(), give_up(&node, &lost).map(Ok::<(), SqlError>))?;
     let statement = format!("BACKUP INTO '{}'", args.url.replace('\'', "''"));
     let done = async {
+        futures::try_join!(gateway.until_ready(), give_up(&node, &lost).map(Ok::<(), SqlError>))?;
         leave_out_damaged(&gateway, args.partial).await?;
         let mut session = LocalSession::of_first_user(&gateway, gateway.database())?;
         Ok::<_, ExportError>(session.query(&statement).await?)
     };
-    let done = done.await;
+    // Signals have waited until here: a node that is still opening would create its folders again.
+    let done = signals.unless_stopped(done).await;
     node.kill().await;
-    let done = done?;
+    let done = done.ok_or(ExportError::Interrupted)??;
     if !plan.ranges.is_empty() {
         say!("{}", recover::describe(&plan, &table_spans(&gateway.catalog().current())));
     }

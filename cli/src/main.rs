@@ -15,6 +15,7 @@ mod manual;
 mod memory;
 mod migrate;
 mod output;
+mod private_folder;
 mod process;
 mod recover;
 mod release;

@@ -3,14 +3,10 @@
 #![expect(clippy::disallowed_methods, reason = "runtime module: it owns the process's tasks")]
 
 use std::ffi::OsString;
-use std::fs::Permissions;
 use std::future::Future;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tempfile::TempDir;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinHandle, JoinSet};
 
 /// Spawns a background task.
@@ -87,15 +83,6 @@ pub fn random_word() -> String {
     bytes.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
 }
 
-/// Creates a temporary folder that no other user of the machine can enter.
-///
-/// # Errors
-/// The system refuses.
-pub fn private_folder(prefix: &str, parent: &Path) -> std::io::Result<TempDir> {
-    let mode = Permissions::from_mode(0o700);
-    tempfile::Builder::new().prefix(prefix).permissions(mode).tempdir_in(parent)
-}
-
 /// Ignores SIGHUP from now on. A closing terminal sends it, and so do tools that want a server to
 /// reopen its logs and certificates. Quorate has no log files, and reloads certificates when they
 /// change.
@@ -112,26 +99,34 @@ pub fn survive_hangups() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Completes at the first SIGTERM or SIGINT.
-pub async fn stop_signal() -> std::io::Result<()> {
-    let mut term = signal(SignalKind::terminate())?;
-    let mut int = signal(SignalKind::interrupt())?;
-    tokio::select! {
-        _ = term.recv() => {}
-        _ = int.recv() => {}
+/// SIGTERM and SIGINT, which no longer end the process. One that comes early is remembered.
+pub struct StopSignals([Signal; 2]);
+
+impl StopSignals {
+    /// Installs the handlers.
+    ///
+    /// # Errors
+    /// The system refuses.
+    pub fn catch() -> std::io::Result<Self> {
+        Ok(Self([signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?]))
     }
-    Ok(())
+
+    /// The result of some work, or `None` if a signal came first and the work was dropped.
+    pub async fn unless_stopped<T>(self, work: impl Future<Output = T>) -> Option<T> {
+        let Self([mut terminate, mut interrupt]) = self;
+        tokio::select! {
+            biased;
+            _ = terminate.recv() => None,
+            _ = interrupt.recv() => None,
+            done = work => Some(done),
+        }
+    }
 }
 
-/// Runs work that has a temporary folder. SIGTERM or SIGINT drops it, which removes the folder, and
-/// the result is `None`.
-pub async fn unless_stopped<T>(work: impl Future<Output = T>) -> Option<T> {
-    tokio::select! {
-        // The handlers are installed before the work begins.
-        biased;
-        Ok(()) = stop_signal() => None,
-        done = work => Some(done),
-    }
+/// Completes at the first SIGTERM or SIGINT.
+pub async fn stop_signal() -> std::io::Result<()> {
+    StopSignals::catch()?.unless_stopped(std::future::pending::<()>()).await;
+    Ok(())
 }
 
 /// As many open files as the system lets us have: every session and every SST file is one.
