@@ -345,6 +345,11 @@ impl Epochs {
         self.silence(node).is_some()
     }
 
+    /// Whether a node is silent, and no peer is known to reach it.
+    pub fn is_unreached(&self, node: NodeId) -> bool {
+        matches!(self.silence(node), Some(Silence::Unreached | Silence::Down))
+    }
+
     /// Waits for [`Self::is_silent`].
     pub async fn silent(&self, node: NodeId) {
         self.until(|known| known.silent.contains_key(&node)).await;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_proto::epochs::Silence;
 use quorate_proto::{Connector, NodeId};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::ATTEMPT_TIMEOUT;
@@ -68,7 +67,7 @@ impl NodeHealth {
     /// Whether a node is silent to all rounds, or answers neither pings nor calls. No statement
     /// needs to probe it: the rounds and the pings go on.
     fn is_unreachable(&self, node: NodeId, now: Duration) -> bool {
-        if let Some(Silence::Unreached | Silence::Down) = self.connector.epochs().silence(node) {
+        if self.connector.epochs().is_unreached(node) {
             return true;
         }
         self.connector.has_missed_ping(node)

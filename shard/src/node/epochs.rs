@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_proto::epochs::Silence;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::epoch_request::Step;
 use quorate_proto::pb::node_request::Body as Ask;
@@ -247,9 +246,7 @@ impl Node {
     /// Whether an epoch is live although no peer reaches its node.
     pub(super) fn has_silent_epoch(&self) -> bool {
         let epochs = self.epochs();
-        let is_ending = |of: NodeEpoch| {
-            matches!(epochs.silence(of.node), Some(Silence::Down | Silence::Unreached))
-        };
+        let is_ending = |of: NodeEpoch| epochs.is_unreached(of.node);
         epochs.states().iter().filter_map(pb::EpochState::live).any(is_ending)
     }
 }

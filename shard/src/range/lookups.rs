@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
-use quorate_proto::epochs::Silence;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{NodeEpoch, Timestamp, pb};
 use quorate_txn::config::LOOKUP_WAIT;
@@ -32,7 +31,7 @@ impl Replica {
     pub(super) fn has_coordinator_failed(&self, coordinator: NodeEpoch) -> bool {
         let epochs = &self.node.epochs;
         let is_unreached = !coordinator.is_none()
-            && matches!(epochs.silence(coordinator.node), Some(Silence::Unreached | Silence::Down))
+            && epochs.is_unreached(coordinator.node)
             && !Bug::DownCoordinatorAwaited.is_injected();
         is_unreached || epochs.has_ended(coordinator)
     }
