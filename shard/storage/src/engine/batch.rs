@@ -49,6 +49,8 @@ impl<'a> BatchOp<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Put,
+    /// A put of a key that does not exist.
+    Insert,
     Delete,
     DeleteRange,
 }
@@ -85,6 +87,12 @@ impl Batch {
     /// Sets a value.
     pub fn put(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
         self.push(Kind::Put, cf, key, value);
+    }
+
+    /// Like [`Self::put`], for a key that neither the engine nor the earlier changes leave there.
+    /// If the batch removes the key again, the engine need not write it at all.
+    pub fn insert(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
+        self.push(Kind::Insert, cf, key, value);
     }
 
     /// Sets a value, which is encoded straight into the batch.
@@ -133,7 +141,7 @@ impl Batch {
             at += h.first_len + h.second_len;
             let cf = h.cf;
             match h.kind {
-                Kind::Put => BatchOp::Put { cf, key: first, value: second },
+                Kind::Put | Kind::Insert => BatchOp::Put { cf, key: first, value: second },
                 Kind::Delete => BatchOp::Delete { cf, key: first },
                 Kind::DeleteRange => BatchOp::DeleteRange { cf, start: first, end: second },
             }
@@ -158,20 +166,33 @@ impl Batch {
         })
     }
 
-    /// The last change of each key, sorted by family and key. `None` if the batch removes a span,
-    /// whose place among the other changes matters.
+    /// Whether a delete may take back an [`Self::insert`].
+    pub fn may_undo_inserts(&self) -> bool {
+        let mut headers = self.headers.iter();
+        let first = headers.find(|header| header.kind == Kind::Insert);
+        first.is_some() && headers.any(|header| header.kind == Kind::Delete)
+    }
+
+    /// The last change of each key, sorted by family and key, except for keys that exist neither
+    /// before nor after the batch. `None` if the batch removes a span, whose place among the other
+    /// changes matters.
     pub fn net_ops(&self) -> Option<Vec<BatchOp<'_>>> {
         if self.headers.iter().any(|header| header.kind == Kind::DeleteRange) {
             return None;
         }
-        let mut families: [Vec<BatchOp<'_>>; Cf::ALL.len()] = Default::default();
-        self.ops().for_each(|op| families[op.place().0.number()].push(op));
+        let mut families: [Vec<(BatchOp<'_>, Kind)>; Cf::ALL.len()] = Default::default();
+        for (op, header) in self.ops().zip(&self.headers) {
+            families[header.cf.number()].push((op, header.kind));
+        }
         let mut all = Vec::with_capacity(self.len());
         for mut ops in families {
             // The sort is stable, and takes advantage of the order within each command.
-            ops.sort_by(|a, b| a.place().1.cmp(b.place().1));
-            let of_one_key = ops.chunk_by(|a, b| a.place().1 == b.place().1);
-            all.extend(of_one_key.filter_map(<[_]>::last));
+            ops.sort_by(|a, b| a.0.place().1.cmp(b.0.place().1));
+            for of_one_key in ops.chunk_by(|a, b| a.0.place().1 == b.0.place().1) {
+                if !matches!(of_one_key, [(_, Kind::Insert), .., (_, Kind::Delete)]) {
+                    all.extend(of_one_key.last().map(|(op, _)| *op));
+                }
+            }
         }
         Some(all)
     }

@@ -469,7 +469,8 @@ impl CompactionFilter for HistoryFilter {
 
 impl Engine for RocksEngine {
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
-        match (batch.len() >= SORTED_OPS_MIN).then(|| batch.net_ops()).flatten() {
+        let is_worth_sorting = batch.len() >= SORTED_OPS_MIN || batch.may_undo_inserts();
+        match is_worth_sorting.then(|| batch.net_ops()).flatten() {
             Some(ops) => self.write_ops(|| ops.iter().copied(), batch),
             None => self.write_ops(|| batch.ops(), batch),
         }

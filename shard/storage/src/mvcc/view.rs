@@ -477,7 +477,8 @@ pub fn apply_mutations(mutations: &[Mutation], format: u32, batch: &mut Batch) {
                 let stored = shortened.as_ref().unwrap_or(interval).to_pb();
                 batch.put_message(Cf::History, &history_key(key, interval.end), &stored);
             }
-            Mutation::PutLock { key, lock } => batch.put(Cf::Locks, key, &lock.encode()),
+            // Rule P2: a lock is put only where there is none.
+            Mutation::PutLock { key, lock } => batch.insert(Cf::Locks, key, &lock.encode()),
             Mutation::RemoveLock { key } => batch.delete(Cf::Locks, key),
             Mutation::PutRecord { key, id, record } => {
                 batch.put(Cf::Txns, &record_key(key, *id), &record.encode());
