@@ -155,6 +155,12 @@ pub enum Bug {
     CachedIngestionUnnoticed,
     /// S9: a block of the column cache serves reads from before its rows.
     CachedBlockTooNew,
+    /// S13: a scan reads a segment that has changed since its snapshot.
+    SegmentTooNew,
+    /// S13: a scan fills the span cache although its index has changed since its snapshot.
+    StaleSpanCached,
+    /// S13: an ingestion leaves the segments of its span.
+    SegmentOutlivesFile,
     /// B5: a parent that is deleted between its look-up and the commit goes unnoticed.
     LateDeletesOverlooked,
     /// D3: a unique index is not compared with its rows.

@@ -96,6 +96,7 @@ async fn short_transactions_keep_their_budgets() {
         }
     }
     assert_eq!(beyond, []);
+    delivering_an_order_reads_no_row_from_rocksdb((&cluster, leader), &client).await;
 
     // A read by key begins no transaction (rule R11).
     let (read, budget) = BUDGETS[0];
@@ -105,6 +106,28 @@ async fn short_transactions_keep_their_budgets() {
     let counts = measure((&cluster, leader), &client, read).await;
     assert!(counts.iter().zip(budget).all(|(count, most)| *count <= most), "{counts:?}");
     assert!(key_reads().await - before >= u64::from(RUNS.unsigned_abs()));
+}
+
+/// Rule S13. The one read of each commit is that of its record.
+async fn delivering_an_order_reads_no_row_from_rocksdb(at: (&Cluster, usize), client: &Client) {
+    let tables = "CREATE TABLE queue (id int PRIMARY KEY);
+        CREATE TABLE lines (id int, line int, is_sent bool, PRIMARY KEY (id, line))";
+    client.batch_execute(tables).await.expect(tables);
+    let place = [
+        "BEGIN",
+        "INSERT INTO queue VALUES ($1)",
+        "INSERT INTO lines SELECT $1, g, false FROM generate_series(1, 10) g",
+        "COMMIT",
+    ];
+    let deliver = [
+        "BEGIN",
+        "SELECT id FROM queue ORDER BY id LIMIT 1 FOR UPDATE",
+        "DELETE FROM queue WHERE id = $1",
+        "UPDATE lines SET is_sent = true WHERE id = $1",
+        "COMMIT",
+    ];
+    assert_eq!(measure(at, client, &place).await[2..], [1, 0]);
+    assert_eq!(measure(at, client, &deliver).await[2..], [1, 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,6 +14,8 @@ const COLUMN_CACHE_SHARE: usize = 2;
 const BLOCKS_KEPT_SHARE: usize = 4;
 /// The row cache gets one in so many bytes of the caches.
 const ROW_CACHE_SHARE: usize = 3;
+/// The span cache gets one in so many bytes of the row cache's share.
+const SPAN_CACHE_SHARE: usize = 4;
 /// The least size of a shard of the block cache. A shard cannot hold a larger block, and RocksDB's
 /// own 512 KiB is less than one large row.
 const CACHE_SHARD_BYTES_MIN: usize = 4 << 20;
@@ -42,6 +44,11 @@ impl BlockCache {
         options.set_num_shard_bits(shards.ilog2().min(CACHE_SHARD_BITS_MAX).cast_signed());
         let blocks = Cache::new_lru_cache_opts(&options);
         Self { blocks, row_bytes, block_bytes, lent_bytes: Arc::default() }
+    }
+
+    /// The part of `row_bytes` for whole spans.
+    pub(super) fn span_bytes(&self) -> usize {
+        self.row_bytes / SPAN_CACHE_SHARE
     }
 
     /// A column cache that takes its memory from the blocks as it grows.

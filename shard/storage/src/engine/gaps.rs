@@ -1,6 +1,5 @@
 //! [`Gaps`]: spans of `latest` that are known to have no rows. An iterator jumps over them instead
-//! of stepping through their tombstones, which RocksDB keeps until a compaction. A look-up of a key
-//! in a gap, such as the check of an insert, does not ask RocksDB.
+//! of stepping through their tombstones, which RocksDB keeps until a compaction.
 //!
 //! A gap is first claimed while no write is under way, then searched with an iterator on the newest
 //! state, and then confirmed. Each put takes its key out of the gaps, claimed or confirmed, before
@@ -103,20 +102,6 @@ impl Gaps {
         let guard = self.writing.read();
         self.table.lock().by_start.clear();
         guard
-    }
-
-    /// Whether a key is known to have no row now.
-    pub fn is_absent(&self, key: &[u8]) -> bool {
-        let mut table = self.table.lock();
-        table.uses += 1;
-        let uses = table.uses;
-        match table.by_start.range_mut::<[u8], _>((Unbounded, Included(key))).next_back() {
-            Some((_, gap)) if key < &gap.end[..] && matches!(gap.state, State::Confirmed(_)) => {
-                gap.used_at = uses;
-                true
-            }
-            Some(_) | None => false,
-        }
     }
 
     /// The first stretch of a span, or the last with `reverse`, and what is known of it for a
@@ -288,7 +273,8 @@ mod tests {
         let claim = gaps.claim(&span("h", "x")).expect("is free");
         drop(gaps.fill_span(&span("c", "m")));
         gaps.confirm(claim, &span("h", "x"));
-        let absent = (b'a'..=b'z').filter(|key| gaps.is_absent(&[*key])).map(char::from);
+        let known = |key: u8| gaps.stretch(&KeySpan::key(&vec![key].into()), false, u64::MAX).1;
+        let absent = (b'a'..=b'z').filter(|key| known(*key) == Knowledge::Empty).map(char::from);
         assert_eq!(String::from_iter(absent), "abmnopqrstuvwy");
         assert_eq!(gaps.table.lock().by_start.len(), 3);
     }
@@ -317,7 +303,7 @@ mod tests {
         let gaps = Gaps::default();
         let key = |nth: u8| Bytes::from(vec![nth]);
         let learn = |span: KeySpan| gaps.confirm(gaps.claim(&span).expect("is free"), &span);
-        // The checks of inserts have left a gap after each row.
+        // There is a gap after each row.
         (0..100).for_each(|nth| learn(KeySpan::new(next_key(&key(nth)), key(nth + 1))));
         (0..100).for_each(|nth| learn(KeySpan::new(key(nth), next_key(&key(nth)))));
         assert_eq!(gaps.table.lock().by_start.len(), 3);

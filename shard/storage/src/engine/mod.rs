@@ -19,9 +19,15 @@ pub mod maintain;
 pub mod mem;
 pub mod rocks;
 mod rocks_files;
+mod rocks_filter;
 mod rocks_folder;
 mod rocks_iter;
 mod row_cache;
+mod segment;
+mod span_cache;
+mod span_iter;
+#[cfg(test)]
+mod span_tests;
 
 use std::fmt;
 use std::path::{Path, PathBuf};

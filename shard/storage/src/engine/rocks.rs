@@ -15,7 +15,6 @@
 //! compaction rewrites those files: in the cache, a block larger than a shard would be evicted at
 //! once and loaded again by every read.
 
-use std::ffi::CStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,8 +24,7 @@ use std::{fmt, fs};
 use bytes::Bytes;
 use quorate_log::PendingWrites;
 use quorate_proto::{NEWEST_FORMAT, OLDEST_FORMAT, Timestamp, open_files};
-use rocksdb::compaction_filter::{CompactionFilter, Decision};
-use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
+use quorate_txn::keys::before_columns;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, ColumnFamily, ColumnFamilyDescriptor, DB,
     DBCompressionType, DataBlockIndexType, FlushOptions, IngestExternalFileOptions, Options, Range,
@@ -39,10 +37,13 @@ use super::block_cache::BlockCache;
 use super::columns::ColumnCache;
 use super::gaps::Gaps;
 use super::rocks_files::storage;
+use super::rocks_filter::HistoryFilters;
 use super::rocks_folder::check_folder;
-use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded, learn_gap_at};
+use super::rocks_iter::{PlainIter, Rows, bounded, first_key_nearby};
 use super::row_cache::RowCache;
-use super::safe_points::SafePointTable;
+use super::segment::SortedRows;
+use super::span_cache::{SpanCache, Visible};
+use super::span_iter::Sources;
 use super::{
     Batch, BatchOp, Cf, Engine, EngineError, EngineIter, EngineMetrics, EngineSnapshot,
     ExportedFile, KeySpan, SafePoints, View, checksum_file, local, rocks_files,
@@ -140,6 +141,7 @@ pub struct RocksEngine {
     gaps: Gaps,
     appends: Appends,
     rows: RowCache,
+    spans: SpanCache,
     columns: ColumnCache,
     /// For look-ups without a snapshot.
     reading: ReadOptions,
@@ -188,7 +190,8 @@ impl RocksEngine {
         let engine = Self {
             db,
             safe_points,
-            rows: RowCache::new(config.cache.row_bytes),
+            rows: RowCache::new(config.cache.row_bytes - config.cache.span_bytes()),
+            spans: SpanCache::new(config.cache.span_bytes()),
             columns: config.cache.column_cache(),
             config,
             gaps: Gaps::default(),
@@ -301,7 +304,8 @@ impl RocksEngine {
             BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
         }));
         let _changing = self.columns.before_write(ops());
-        self.after_flushes(0, || self.db.write_opt(out, &options)).map_err(storage)?;
+        let write = || self.after_flushes(0, || self.db.write_opt(out, &options)).map_err(storage);
+        self.spans.write(ops(), write)?;
         for op in ops() {
             match op {
                 BatchOp::Put { cf: Cf::Latest, key, value } => self.rows.written(key, Some(value)),
@@ -318,18 +322,50 @@ impl RocksEngine {
         &self,
         cf: Cf,
         keys: &[impl AsRef<[u8]>],
-        options: &ReadOptions,
+        (options, visible): (&ReadOptions, Visible),
         read: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<(), EngineError> {
-        self.reads.fetch_add(keys.len() as u64, Ordering::Relaxed);
+        let mut unknown = Vec::new();
+        for (place, key) in keys.iter().enumerate() {
+            match (cf == Cf::Latest).then(|| self.spans.find(key.as_ref(), visible)).flatten() {
+                Some(found) => found.value().into_iter().for_each(|value| read(place, value)),
+                None => unknown.push(place),
+            }
+        }
+        self.reads.fetch_add(unknown.len() as u64, Ordering::Relaxed);
         let family = self.family(cf);
-        for (first, some) in (0..).step_by(KEYS_AT_ONCE).zip(keys.chunks(KEYS_AT_ONCE)) {
+        for places in unknown.chunks(KEYS_AT_ONCE) {
+            let some = places.iter().map(|place| &keys[*place]);
             let values = self.db.batched_multi_get_cf_opt(family, some, false, options);
-            for (place, value) in (first..).zip(values) {
-                value.map_err(storage)?.into_iter().for_each(|value| read(place, &value));
+            for (place, value) in places.iter().zip(values) {
+                value.map_err(storage)?.into_iter().for_each(|value| read(*place, &value));
             }
         }
         Ok(())
+    }
+
+    /// Passes RocksDB's value of a key to `read`, and returns whether there is one.
+    fn get_one(
+        &self,
+        (cf, key): (Cf, &[u8]),
+        options: &ReadOptions,
+        read: impl FnOnce(&[u8]),
+    ) -> Result<bool, EngineError> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        let value = self.db.get_pinned_cf_opt(self.family(cf), key, options).map_err(storage)?;
+        Ok(value.as_deref().map(read).is_some())
+    }
+
+    /// Caches the empty span from an absent key to the next row of its index.
+    fn cache_span_behind(&self, key: &[u8]) -> Option<()> {
+        let index = before_columns(key)?;
+        let visible = self.spans.visible();
+        let span = self.spans.unknown_from(index, key, visible)?;
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        let next = first_key_nearby(&self.db, self.family(Cf::Latest), &span).ok()?;
+        let end = next.unwrap_or(span.end);
+        self.spans.fill(index, (key, &end[..]), &SortedRows::default(), visible);
+        Some(())
     }
 
     /// The path of a new file for an ingestion.
@@ -441,32 +477,6 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
     options
 }
 
-struct HistoryFilters(Arc<SafePoints>);
-
-impl CompactionFilterFactory for HistoryFilters {
-    type Filter = HistoryFilter;
-
-    fn create(&mut self, _context: CompactionFilterContext) -> HistoryFilter {
-        HistoryFilter(self.0.table())
-    }
-
-    fn name(&self) -> &CStr {
-        c"quorate.history"
-    }
-}
-
-struct HistoryFilter(Arc<SafePointTable>);
-
-impl CompactionFilter for HistoryFilter {
-    fn filter(&mut self, _level: u32, key: &[u8], _value: &[u8]) -> Decision {
-        if self.0.may_drop(key) { Decision::Remove } else { Decision::Keep }
-    }
-
-    fn name(&self) -> &CStr {
-        c"quorate.history"
-    }
-}
-
 impl Engine for RocksEngine {
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
         let is_worth_sorting = batch.len() >= SORTED_OPS_MIN || batch.may_undo_inserts();
@@ -478,10 +488,11 @@ impl Engine for RocksEngine {
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot + '_> {
         let epoch = self.gaps.epoch();
+        let visible = self.spans.visible();
         let snapshot = self.db.snapshot();
         let mut reading = ReadOptions::default();
         reading.set_snapshot(&snapshot);
-        Box::new(RocksSnapshot { engine: self, reading, snapshot, epoch })
+        Box::new(RocksSnapshot { engine: self, reading, snapshot, epoch, visible })
     }
 
     fn current(&self) -> View<'_> {
@@ -536,7 +547,8 @@ impl Engine for RocksEngine {
             let bytes = fs::metadata(path).map_or(0, |file| file.len());
             let family = self.family(*cf);
             let ingest = || self.db.ingest_external_file_cf_opts(family, &options, vec![path]);
-            self.after_flushes(bytes, ingest).map_err(storage)?;
+            let write = || self.after_flushes(bytes, ingest).map_err(storage);
+            self.spans.write_within(Some(&KeySpan::default()), write)?;
         }
         self.rows.clear();
         Ok(())
@@ -551,9 +563,10 @@ impl Engine for RocksEngine {
         let options = family_options(cf, &self.config, None);
         self.pending.during(rows.bytes() as u64, || rocks_files::write(options, rows, &path))?;
         let span = rows.span_of_sorted().filter(|_| cf == Cf::Latest);
-        let _writing = span.map(|span| self.gaps.fill_span(&span));
+        let _writing = span.as_ref().map(|span| self.gaps.fill_span(span));
         let _changing = self.columns.before_file(rows);
-        self.after_flushes(0, || self.take_file(cf, &path))?;
+        let write = || self.after_flushes(0, || self.take_file(cf, &path));
+        self.spans.write_within(span.as_ref(), write)?;
         let current = rows.puts().filter(|_| cf == Cf::Latest);
         current.for_each(|(key, value)| self.rows.written(key, Some(value)));
         Ok(())
@@ -574,7 +587,8 @@ impl Engine for RocksEngine {
         drop(snapshot);
         let _writing = self.gaps.fill_span(span);
         let _changing = self.columns.before_span(span);
-        self.after_flushes(0, || self.take_file(Cf::Latest, &path))?;
+        let write = || self.after_flushes(0, || self.take_file(Cf::Latest, &path));
+        self.spans.write_within(Some(span), write)?;
         match replaces_rows {
             true => self.rows.clear(),
             false => self.rows.forget_absences(),
@@ -622,10 +636,11 @@ impl Engine for RocksEngine {
         let sum = |name: &properties::PropName| {
             Cf::ALL.iter().map(|cf| self.int_property(*cf, name)).sum::<u64>()
         };
+        let row_bytes = self.rows.bytes() + self.spans.bytes();
         EngineMetrics {
             file_bytes: Cf::ALL.map(|cf| self.int_property(cf, properties::TOTAL_SST_FILES_SIZE)),
             unflushed_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
-            cache_bytes: (self.config.cache.blocks.get_usage() + self.rows.bytes()) as u64,
+            cache_bytes: (self.config.cache.blocks.get_usage() + row_bytes) as u64,
             column_bytes: self.columns.bytes() as u64,
             reader_bytes: sum(properties::ESTIMATE_TABLE_READERS_MEM),
             writes: self.writes.load(Ordering::Relaxed),
@@ -685,23 +700,27 @@ fn rest() {
 
 impl EngineSnapshot for RocksEngine {
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
-        let miss = match (cf == Cf::Latest).then(|| self.rows.read(key, read)) {
+        let mut miss = match (cf == Cf::Latest).then(|| self.rows.read(key, read)) {
+            None => return self.get_one((cf, key), &self.reading, read),
             Some(Ok(is_present)) => return Ok(is_present),
-            cached => cached.and_then(Result::err),
+            Some(Err(miss)) => Some(miss),
         };
-        if cf == Cf::Latest && self.appends.may_have_gap(key) && self.gaps.is_absent(key) {
-            self.appends.note_answer(key);
-            return Ok(false);
+        let take = |value: &[u8]| {
+            miss.take().into_iter().for_each(|miss| self.rows.fill(miss, key, Some(value)));
+            read(value);
+        };
+        if let Some(found) = self.spans.find(key, self.spans.visible()) {
+            if found.is_append() {
+                self.appends.note_answer(key);
+            }
+            return Ok(found.value().map(take).is_some());
         }
-        self.reads.fetch_add(1, Ordering::Relaxed);
-        let value = self.db.get_pinned_cf_opt(self.family(cf), key, &self.reading);
-        let value = value.map_err(storage)?;
-        if cf == Cf::Latest && value.is_none() && self.appends.note_miss(key) {
-            self.reads.fetch_add(1, Ordering::Relaxed);
-            learn_gap_at(&self.db, self.family(cf), &self.gaps, key);
+        let is_present = self.get_one((cf, key), &self.reading, take)?;
+        miss.into_iter().for_each(|miss| self.rows.fill(miss, key, None));
+        if !is_present && self.appends.note_miss(key) {
+            self.cache_span_behind(key);
         }
-        miss.into_iter().for_each(|miss| self.rows.fill(miss, key, value.as_deref()));
-        Ok(value.as_deref().map(read).is_some())
+        Ok(is_present)
     }
 
     fn read_each(
@@ -722,7 +741,7 @@ impl EngineSnapshot for RocksEngine {
             }
         }
         // The absent keys of a load would push rows out of the cache.
-        self.get_each(cf, &missed, &self.reading, &mut |number, value| {
+        self.get_each(cf, &missed, (&self.reading, self.spans.visible()), &mut |number, value| {
             let (place, miss) = &mut misses[number];
             miss.take()
                 .into_iter()
@@ -744,18 +763,15 @@ struct RocksSnapshot<'a> {
     snapshot: Snapshot<'a>,
     /// The epoch of the gaps before the snapshot was taken.
     epoch: u64,
+    visible: Visible,
 }
 
 impl EngineSnapshot for RocksSnapshot<'_> {
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
-        self.engine.reads.fetch_add(1, Ordering::Relaxed);
-        let family = self.engine.family(cf);
-        let value =
-            self.engine.db.get_pinned_cf_opt(family, key, &self.reading).map_err(storage)?;
-        if let Some(value) = &value {
-            read(value);
+        match (cf == Cf::Latest).then(|| self.engine.spans.find(key, self.visible)).flatten() {
+            Some(found) => Ok(found.value().map(read).is_some()),
+            None => self.engine.get_one((cf, key), &self.reading, read),
         }
-        Ok(value.is_some())
     }
 
     fn read_each(
@@ -764,16 +780,17 @@ impl EngineSnapshot for RocksSnapshot<'_> {
         keys: &[Bytes],
         read: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<(), EngineError> {
-        self.engine.get_each(cf, keys, &self.reading, read)
+        self.engine.get_each(cf, keys, (&self.reading, self.visible), read)
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {
-        self.engine.reads.fetch_add(1, Ordering::Relaxed);
-        let (RocksEngine { db, gaps, .. }, family) = (self.engine, self.engine.family(cf));
+        let RocksEngine { db, gaps, spans, reads, .. } = self.engine;
+        let family = self.engine.family(cf);
         if cf == Cf::Latest && lower < upper {
             let rows = Rows { db, family, snapshot: &self.snapshot, gaps, epoch: self.epoch };
-            return Box::new(JumpingIter::new(rows, lower, upper));
+            return Sources { rows, cache: spans, visible: self.visible, reads }.iter(lower, upper);
         }
+        reads.fetch_add(1, Ordering::Relaxed);
         Box::new(PlainIter(self.snapshot.raw_iterator_cf_opt(family, bounded(lower, upper))))
     }
 }

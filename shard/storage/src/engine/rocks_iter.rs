@@ -2,7 +2,7 @@
 //! run of tombstones, and then jump over the [`Gaps`] that earlier iterators have found.
 
 use bytes::Bytes;
-use quorate_txn::keys::{before_columns, next_key, prefix_end};
+use quorate_txn::keys::next_key;
 use rocksdb::{ColumnFamily, DB, DBRawIterator, ErrorKind, ReadOptions, Snapshot};
 
 use super::gaps::{Gaps, Knowledge};
@@ -83,17 +83,10 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// Searches a span in the newest state, and records its empty beginning or end as a gap. With a
-/// limit, the search gives up after so many tombstones.
-fn learn(
-    (db, family, gaps): (&DB, &ColumnFamily, &Gaps),
-    span: &KeySpan,
-    reverse: bool,
-    skipped_max: Option<u64>,
-) {
+/// Searches a span in the newest state, and records its empty beginning or end as a gap.
+fn learn(Rows { db, family, gaps, .. }: Rows<'_>, span: &KeySpan, reverse: bool) {
     let Some(claim) = gaps.claim(span) else { return };
-    let mut options = bounded(&span.start, &span.end);
-    skipped_max.into_iter().for_each(|most| options.set_max_skippable_internal_keys(most));
+    let options = bounded(&span.start, &span.end);
     let empty = match edge(PlainIter(db.raw_iterator_cf_opt(family, options)), reverse) {
         Ok(None) => span.clone(),
         Ok(Some(last)) if reverse => KeySpan::new(next_key(&last), span.end.clone()),
@@ -104,13 +97,15 @@ fn learn(
     gaps.confirm(claim, &empty);
 }
 
-/// Records the gap from an absent key to the next row of its index.
-pub(super) fn learn_gap_at(db: &DB, family: &ColumnFamily, gaps: &Gaps, key: &[u8]) {
-    let Some(index) = before_columns(key) else { return };
-    let rest = KeySpan::new(Bytes::copy_from_slice(key), prefix_end(index));
-    if let (stretch, Knowledge::Unknown) = gaps.stretch(&rest, false, 0) {
-        learn((db, family, gaps), &stretch, false, Some(SKIPPED_MAX));
-    }
+/// The first key of a span in the newest state. The search fails after a short run of tombstones.
+pub(super) fn first_key_nearby(
+    db: &DB,
+    family: &ColumnFamily,
+    span: &KeySpan,
+) -> Result<Option<Bytes>, EngineError> {
+    let mut options = bounded(&span.start, &span.end);
+    options.set_max_skippable_internal_keys(SKIPPED_MAX);
+    edge(PlainIter(db.raw_iterator_cf_opt(family, options)), false)
 }
 
 /// The first key of an iterator, or the last.
@@ -172,8 +167,7 @@ impl<'a> JumpingIter<'a> {
         while rest.start < rest.end {
             let (stretch, known) = self.rows.gaps.stretch(&rest, reverse, self.rows.epoch);
             if known == Knowledge::Unknown {
-                let Rows { db, family, gaps, .. } = self.rows;
-                learn((db, family, gaps), &stretch, reverse, None);
+                learn(self.rows, &stretch, reverse);
             }
             if known != Knowledge::Empty
                 && let Some(key) =

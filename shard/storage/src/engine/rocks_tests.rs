@@ -335,7 +335,7 @@ fn reads_to_insert(engine: &RocksEngine, keys: impl Iterator<Item = Vec<u8>>) ->
 #[test]
 fn rows_that_are_read_together_come_from_the_cache_until_they_change() {
     let dir = tempfile::tempdir().expect("a folder");
-    let engine = open(dir.path());
+    let engine = RocksEngine::open(dir.path(), RocksConfig::default()).expect("opens");
     let keys = Vec::from_iter((0..300).map(|number| Bytes::from(row_key(0, number))));
     let write = |keys: &[Bytes], value: &[u8]| {
         let mut batch = Batch::new();
@@ -359,7 +359,7 @@ fn rows_that_are_read_together_come_from_the_cache_until_they_change() {
 #[test]
 fn keys_that_are_appended_to_prefixes_are_known_to_be_absent() {
     let dir = tempfile::tempdir().expect("a folder");
-    let engine = open(dir.path());
+    let engine = RocksEngine::open(dir.path(), RocksConfig::default()).expect("opens");
     let lines = |numbers: std::ops::Range<u16>| {
         numbers.flat_map(|number| (0..10).map(move |prefix| row_key(prefix, number)))
     };

@@ -19,7 +19,7 @@ const SHARDS: usize = 256;
 const PREFIX_BYTES: usize = 8;
 const PREFIX_MARKS: usize = 4 << 10;
 /// Longer rows are not cached.
-const ROW_BYTES_MAX: usize = 4 << 10;
+pub(super) const ROW_BYTES_MAX: usize = 4 << 10;
 /// The memory of a row besides its key and value.
 const ROW_OVERHEAD: usize = 48;
 
