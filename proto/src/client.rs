@@ -1,5 +1,6 @@
 //! [`RemoteNode`]: calls to a node in another process, over two tonic streams. Keepalives have
-//! their own connection, so that they do not wait behind rows (rule L9).
+//! their own connection, so that they do not wait behind rows (rule L9). Administrators and joining
+//! nodes use it; the members of a cluster call each other through the shard's frames.
 
 use std::collections::HashMap;
 use std::io;
@@ -55,12 +56,13 @@ pub struct GrpcConnection {
     next_tag: AtomicU64,
 }
 
-mod parking {
+pub mod parking {
     //! The calls of one connection that wait for their answer.
     use std::sync::Mutex;
 
     use super::{HashMap, oneshot, pb};
 
+    /// The calls by their tags. The default has ended.
     #[derive(Default)]
     pub struct Waiters(Mutex<Option<HashMap<u64, oneshot::Sender<pb::Reply>>>>);
 
@@ -74,6 +76,7 @@ mod parking {
     }
 
     impl Waiters {
+        /// Creates the waiters of a new connection.
         pub fn open() -> Self {
             Self(Mutex::new(Some(HashMap::new())))
         }
@@ -92,6 +95,7 @@ mod parking {
             Some((Place(self, tag), rx))
         }
 
+        /// Hands a reply to its caller.
         pub fn answer(&self, tag: u64, reply: pb::Reply) {
             if let Some(waiter) = self.with(|map| map.as_mut().and_then(|map| map.remove(&tag))) {
                 // The caller may have given up; the reply is then dropped.
@@ -104,6 +108,7 @@ mod parking {
             self.with(Option::take);
         }
 
+        /// Whether the connection has ended.
         pub fn closed(&self) -> bool {
             self.with(|map| map.is_none())
         }
@@ -233,12 +238,20 @@ fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
     kind == Some(io::ErrorKind::ConnectionRefused) || error.source().is_some_and(is_refused)
 }
 
-async fn link_to(addr: String) -> io::Result<TokioIo<tls::Link>> {
-    let link = tls::link::to_node(&addr, tls::node_certs()).await?;
+/// Connects to a node with this process's certificates. Dropping the link resets the connection.
+///
+/// # Errors
+/// The node does not respond, or fails verification.
+pub async fn open_link(addr: &str) -> io::Result<tls::Link> {
+    let link = tls::link::to_node(addr, tls::node_certs()).await?;
     // Otherwise the system goes on sending what a connection held when it was given up, and old
     // rounds make a node that is cut off look alive.
     link.tcp().set_zero_linger()?;
-    Ok(TokioIo::new(link))
+    Ok(link)
+}
+
+async fn link_to(addr: String) -> io::Result<TokioIo<tls::Link>> {
+    Ok(TokioIo::new(open_link(&addr).await?))
 }
 
 /// Batches the calls that are queued when the connection is ready into one frame, up to a size

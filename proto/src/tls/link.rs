@@ -69,6 +69,20 @@ impl Link {
         }
     }
 
+    /// Lets the current runtime wait for the socket, instead of the one that has opened it.
+    ///
+    /// # Errors
+    /// The process has no free file descriptor.
+    pub fn register_here(&mut self) -> io::Result<()> {
+        let socket: &mut TcpStream = match self {
+            Self::Plain(socket) => socket,
+            Self::Encrypted(encrypted) => encrypted.stream.get_mut().0,
+        };
+        let copy = socket.as_fd().try_clone_to_owned()?;
+        *socket = TcpStream::from_std(copy.into())?;
+        Ok(())
+    }
+
     /// Whether the connection is encrypted.
     pub fn is_encrypted(&self) -> bool {
         matches!(self, Self::Encrypted(_))

@@ -8,13 +8,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::{Mutex, RwLock};
 use quorate_proto::epochs::Silence;
 use quorate_proto::relay::Relayed;
-use quorate_proto::{Connector, Epochs, NodeId, NodeService, RemoteNode, pb};
+use quorate_proto::{Connector, Epochs, NodeId, NodeService, pb};
 use quorate_txn::injected_bugs::Bug;
 use tokio::sync::Notify;
 
 use super::reach::Reach;
 use crate::transport::local::Router;
-use crate::transport::{RaftTransport, Resolver};
+use crate::transport::{RaftTransport, Resolver, calls};
 
 /// How one node of a process reaches the others of the same process. A simulator gives each node
 /// a fabric of its own, which delays and loses what goes through it.
@@ -84,6 +84,9 @@ impl Fabric for LocalNetwork {
     }
 }
 
+/// The address of a node, and its connections.
+type Remote = (String, Arc<dyn NodeService>);
+
 /// How a node, and the gateway beside it, reach nodes.
 pub struct NodeConnector {
     own_id: NodeId,
@@ -91,7 +94,7 @@ pub struct NodeConnector {
     local: Option<Arc<dyn Fabric>>,
     book: RwLock<BTreeMap<NodeId, pb::NodeInfo>>,
     unsaved: AtomicBool,
-    remotes: Mutex<HashMap<NodeId, (String, Arc<RemoteNode>)>>,
+    remotes: Mutex<HashMap<NodeId, Remote>>,
     /// What the pings have shown.
     pub(super) reach: RwLock<Reach>,
     /// A node that has missed its last ping has sent one itself.
@@ -184,7 +187,7 @@ impl NodeConnector {
         {
             return Some(remote.clone());
         }
-        let remote = Arc::new(RemoteNode::of(node, addr.clone()));
+        let remote = calls::peer(node, &addr);
         remotes.insert(node, (addr, remote.clone()));
         Some(remote)
     }

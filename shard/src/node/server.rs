@@ -1,10 +1,11 @@
-//! The tonic server of a node: calls, Raft traffic and snapshots.
+//! A node's RPC server. Other nodes send their calls and Raft traffic as frames. Tonic serves
+//! snapshots, administrators, and the releases that know no frames.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::{FutureExt as _, StreamExt as _};
 use quorate_proto::client::{MESSAGE_BYTES_MAX, WINDOW_BYTES};
 use quorate_proto::open_files::Purpose;
 use quorate_proto::pb::node_server::{Node as Service, NodeServer};
@@ -12,7 +13,6 @@ use quorate_proto::tls::incoming::{Guests, Incoming, is_from_user, require_node}
 use quorate_proto::{CallServer, NodeService, pb, tls};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
-use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::server::TcpIncoming;
@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::config::SERVER_GRACE;
 use super::{Newcomer, Node, runtime};
 use crate::raft::RaftHandle;
+use crate::transport::port::Port;
 use crate::transport::remote::{serve_raft, serve_snapshot};
 
 /// Reply frames of one stream that wait for the network.
@@ -56,11 +57,7 @@ impl Service for Server {
         let ended = self.ended.clone();
         // Ends with the stream: the client's, or ours when the server stops.
         runtime::spawn(async move {
-            let run = server.run(request.into_inner(), replies);
-            match ended {
-                Some(mut ended) => tokio::select! { () = run => {}, _ = ended.changed() => {} },
-                None => run.await,
-            }
+            until_ended(ended, server.run(request.into_inner(), replies)).await;
         });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -82,7 +79,12 @@ impl Service for Server {
     }
 }
 
-type Served = Pin<Box<dyn Future<Output = Result<(), tonic::transport::Error>> + Send>>;
+async fn until_ended(ended: Option<watch::Receiver<()>>, work: impl Future<Output = ()>) {
+    match ended {
+        Some(mut ended) => tokio::select! { () = work => {}, _ = ended.changed() => {} },
+        None => work.await,
+    }
+}
 
 /// Serves a node on a listener until `stop` is ready; streams that are open then are cut after a
 /// short grace (they never end by themselves). If the process has certificates, only `guests` are
@@ -128,42 +130,40 @@ async fn run(
     others: Routes,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), tonic::transport::Error> {
-    let service = NodeServer::new(server)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let (stopping, mut stopped) = mpsc::channel::<()>(1);
-    let signal = async move {
-        stop.await;
-        drop(stopping);
-    };
-    let server = tonic::transport::Server::builder()
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES)
-        .add_routes(others.add_service(service));
-    let server: Served = match tls::node_certs() {
+    let links = match tls::node_certs() {
         Some(certs) => match Incoming::new(listener, certs.clone(), guests) {
-            Ok(incoming) => Box::pin(server.serve_with_incoming_shutdown(incoming, signal)),
+            Ok(incoming) => incoming.boxed(),
             Err(error) => {
                 tracing::error!(%error, "no node can be served");
                 return Ok(());
             }
         },
         None => {
-            // The server's own setting is not for sockets that it is handed.
-            let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            let incoming = incoming.filter(|accepted| match accepted {
+            let sockets = TcpIncoming::from(listener).with_nodelay(Some(true));
+            let kept = tokio_stream::StreamExt::filter(sockets, |accepted| match accepted {
                 Ok(socket) => Purpose::Rpc.may_keep(socket),
                 Err(_) => true,
             });
-            Box::pin(server.serve_with_incoming_shutdown(incoming, signal))
+            kept.map(|accepted| accepted.map(tls::Link::Plain)).boxed()
         }
     };
+    let stop = stop.shared();
+    let (port, grpc_links) = Port::new(server.calls.clone(), server.raft.clone());
+    let frames = until_ended(server.ended.clone(), port.serve(links.take_until(stop.clone())));
+    let service = NodeServer::new(server)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let grpc = tonic::transport::Server::builder()
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .add_routes(others.add_service(service))
+        .serve_with_incoming_shutdown(grpc_links, stop.clone());
     let cut = async {
-        stopped.recv().await;
+        stop.await;
         tokio::time::sleep(SERVER_GRACE).await;
     };
     tokio::select! {
-        outcome = server => outcome,
+        (outcome, ()) = futures::future::join(grpc.boxed(), frames.boxed()) => outcome,
         () = cut => Ok(()),
     }
 }

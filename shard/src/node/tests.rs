@@ -35,6 +35,7 @@ mod relay;
 mod releases;
 mod row_locks;
 mod splitting;
+mod wake_ups;
 
 const LIMIT: Duration = Duration::from_secs(60);
 

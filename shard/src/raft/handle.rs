@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use quorate_proto::{Feature, NodeId, PeerId, RangeId, pb};
 use quorate_txn::clock::NodeClock;
@@ -184,6 +185,8 @@ pub(crate) struct NodeShared {
     pub disks: RwLock<Arc<DiskView>>,
     /// For each worker, its request to be woken when postponed messages are due.
     pub timers: Vec<tokio::sync::Notify>,
+    /// For each worker on a thread, where it is given the readers of connections.
+    pub pollers: OnceLock<Vec<mpsc::Sender<BoxFuture<'static, ()>>>>,
     /// For each worker, the proposals that it has not been sent yet.
     pub held: Vec<Mutex<Vec<Proposal>>>,
     /// For each worker, the groups that are awake or were not long ago.
@@ -228,6 +231,7 @@ impl NodeShared {
             disk: OnceLock::new(),
             disks: RwLock::default(),
             timers: (0..workers).map(|_| tokio::sync::Notify::new()).collect(),
+            pollers: OnceLock::new(),
             held: (0..workers).map(|_| Mutex::default()).collect(),
             active: (0..workers).map(|_| Mutex::default()).collect(),
             watched: (0..workers).map(|_| WatchedWorker::default()).collect(),

@@ -18,7 +18,7 @@ pub(crate) struct Liveness {
     /// Set while this node leads the meta range.
     pub grantor: Mutex<Option<Grantor>>,
     pub disk_hangs: AtomicBool,
-    /// When the runtime that reads the frames has last run its timer.
+    /// When the runtime that reads the control lane has last run its timer.
     ticked: Mutex<Option<Duration>>,
 }
 

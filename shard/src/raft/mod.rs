@@ -39,6 +39,7 @@ mod maintain;
 mod members;
 mod messages;
 mod outbox;
+pub(crate) mod poller;
 mod postponed;
 mod promises;
 mod resting;

@@ -16,8 +16,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::config::{INPUTS_PER_PASS_MAX, TICK, WAKE_AFTER};
+use super::config::{TICK, WAKE_AFTER};
 use super::handle::{Background, Input, NodeShared, RaftConfig, RaftDeps, RaftHandle};
+use super::poller::{Poller, drain};
 use super::start::recover;
 use super::worker::Worker;
 
@@ -53,17 +54,21 @@ impl Driver {
     }
 
     /// Runs each worker on a thread of its own, and so the rounds and, before epochs, the notices
-    /// of a busy node. The timer runs on this runtime, so it shows when no frames are read.
+    /// of a busy node. The tick runs on this runtime, so it shows when no rounds are read.
     ///
     /// # Errors
     /// A thread could not be started.
     pub fn run_on_threads(self, runtime: &tokio::runtime::Handle) -> std::io::Result<Running> {
         let mut threads = Vec::new();
+        let mut pollers = Vec::new();
         for (worker, inbox) in self.workers {
+            let (poller, sender) = Poller::new(Box::pin(wake(self.shared.clone(), worker.number)))?;
+            pollers.push(sender);
             let name = format!("raft-{}", worker.number);
             let thread = std::thread::Builder::new().name(name);
-            threads.push(thread.spawn(move || run_blocking(worker, inbox))?);
+            threads.push(thread.spawn(move || run_blocking(worker, inbox, poller))?);
         }
+        self.shared.pollers.get_or_init(|| pollers);
         let (keeps_notifying, stopped) = std::sync::mpsc::channel();
         let shared = self.shared.clone();
         let thread = std::thread::Builder::new().name(String::from("raft-notices"));
@@ -72,7 +77,7 @@ impl Driver {
         let shared = self.shared.clone();
         let thread = std::thread::Builder::new().name(String::from("raft-rounds"));
         threads.push(thread.spawn(move || send_rounds_blocking(&shared, &stopped))?);
-        let tasks = spawn_timers(&self.shared, runtime);
+        let tasks = vec![runtime.spawn(tick(self.shared.clone()))];
         Ok(Running {
             shared: self.shared,
             threads,
@@ -87,7 +92,10 @@ impl Driver {
         for (worker, inbox) in self.workers {
             tasks.push(tokio::spawn(run_async(worker, inbox)));
         }
-        tasks.extend(spawn_timers(&self.shared, &tokio::runtime::Handle::current()));
+        for worker in 0..self.shared.timers.len() {
+            tasks.push(tokio::spawn(wake(self.shared.clone(), worker)));
+        }
+        tasks.push(tokio::spawn(tick(self.shared.clone())));
         tasks.push(tokio::spawn(notify_async(self.shared.clone())));
         tasks.push(tokio::spawn(send_rounds_async(self.shared.clone())));
         Running { shared: self.shared, threads: Vec::new(), tasks, keep_running: Vec::new() }
@@ -105,17 +113,11 @@ impl Drop for Watch {
     }
 }
 
-fn run_blocking(mut worker: Worker, mut inbox: mpsc::UnboundedReceiver<Input>) {
+fn run_blocking(mut worker: Worker, mut inbox: mpsc::UnboundedReceiver<Input>, mut poller: Poller) {
     let _watch = Watch(worker.node.clone());
     let mut inputs = Vec::new();
     loop {
-        if !worker.busy() {
-            match inbox.blocking_recv() {
-                Some(input) => inputs.push(input),
-                None => return,
-            }
-        }
-        drain(&mut inbox, &mut inputs);
+        poller.collect(&mut inbox, &mut inputs, !worker.busy());
         if !worker.pass(&mut inputs) {
             return;
         }
@@ -150,24 +152,6 @@ async fn run_async(mut worker: Worker, mut inbox: mpsc::UnboundedReceiver<Input>
             return;
         }
     }
-}
-
-/// Takes what is there without waiting.
-pub(crate) fn drain(inbox: &mut mpsc::UnboundedReceiver<Input>, inputs: &mut Vec<Input>) {
-    while inputs.len() < INPUTS_PER_PASS_MAX {
-        match inbox.try_recv() {
-            Ok(input) => inputs.push(input),
-            Err(_) => return,
-        }
-    }
-}
-
-fn spawn_timers(
-    shared: &Arc<NodeShared>,
-    runtime: &tokio::runtime::Handle,
-) -> Vec<tokio::task::JoinHandle<()>> {
-    let wakers = (0..shared.timers.len()).map(|worker| runtime.spawn(wake(shared.clone(), worker)));
-    wakers.chain([runtime.spawn(tick(shared.clone()))]).collect()
 }
 
 /// Wakes a worker whose postponed messages or held proposals are due, in case no other input does.

@@ -31,7 +31,7 @@ use crate::engine::{Batch, KeySpan, MemEngine};
 use crate::log::MemLog;
 use crate::mvcc::EngineView;
 use crate::raft::config::{COMPACT_EVERY, LEASE};
-use crate::raft::runtime::drain;
+use crate::raft::poller::drain;
 use crate::raft::{
     Driver, GroupShared, InlineBackground, LogEntry, MachineFactory as _, RaftConfig, RaftDeps,
     RangeMachine,

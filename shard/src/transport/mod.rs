@@ -1,8 +1,15 @@
-//! How Raft traffic gets from node to node: the trait, an in-process router for tests and the
-//! one-process cluster ([`local`]), and tonic streams ([`remote`]).
+//! How Raft traffic and calls get from node to node: the trait, an in-process router for tests and
+//! the one-process cluster ([`local`]), and the network ([`remote`], `calls`).
 //!
-//! Delivery is best effort and in order per pair of nodes and lane while nothing is lost: queues
-//! are bounded and drop when full, since Raft sends again.
+//! # The life of a frame
+//! 1. A worker or a caller gives it to the `outlet` of a `connection`, and so writes it to the
+//!    socket itself, in the format of `codec`.
+//! 2. At the other node, the `port` has given that connection to a worker if it carries entries,
+//!    and otherwise to a task.
+//! 3. The reader passes a frame of Raft to [`RaftHandle::receive`], or runs a call in place.
+//!
+//! Raft's frames are delivered with best effort, and in order for each worker, peer and lane while
+//! nothing is lost: queues are bounded and drop when full, since Raft sends again.
 
 use std::path::PathBuf;
 
@@ -11,9 +18,16 @@ use quorate_proto::{NodeId, pb};
 
 use crate::raft::RaftHandle;
 
+pub(crate) mod calls;
+mod codec;
+mod connection;
 pub mod local;
+mod outlet;
 mod pace;
+pub(crate) mod port;
 pub mod remote;
+#[cfg(test)]
+mod tests;
 
 /// One SST file of a range snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]

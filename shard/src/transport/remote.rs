@@ -1,25 +1,26 @@
-//! Raft traffic over tonic: a connection for each peer and lane that reconnects, snapshots as
-//! streams of their own, and the receiving side of both.
+//! Raft traffic over the network: connections to each peer for the control lane and for each
+//! worker, snapshots as streams of tonic, and the receiving side of both.
 
 use std::collections::HashMap;
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
-use quorate_proto::client::{Lane, MESSAGE_BYTES_MAX};
-use quorate_proto::pb::node_client::NodeClient;
+use quorate_proto::client::Lane;
 use quorate_proto::pb::snapshot_chunk::Part;
 use quorate_proto::threads::blocking;
-use quorate_proto::{NodeId, RemoteNode, pb};
+use quorate_proto::{NodeId, RangeId, pb};
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::{mpsc, oneshot};
-use tonic::transport::Channel;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, Streaming};
 
+use super::connection::{self, Dialed, Traffic};
+use super::outlet::Outlet;
 use super::pace::Pace;
 use super::{OutgoingSnapshot, RaftTransport, Resolver, SnapshotFile, remove_files};
 use crate::raft::RaftHandle;
@@ -28,16 +29,24 @@ use crate::raft::config::{FRAME_QUEUE_LEN, RECONNECT_AFTER, SNAPSHOT_CHUNK_BYTES
 /// Sends Raft traffic to nodes over the network.
 ///
 /// # Invariants
-/// * One task per peer and lane writes frames, in the order of `send`; a frame is dropped, never
-///   delayed behind a dead connection.
+/// * The frames of a connection leave in the order of `send`; a frame is dropped, never delayed
+///   behind a dead connection.
 /// * The tasks of the control lane have their own thread, which no statement holds up (rule L9).
 pub struct RemoteTransport {
     runtime: tokio::runtime::Handle,
     control: ControlThread,
     resolver: Arc<dyn Resolver>,
     handle: Arc<OnceLock<RaftHandle>>,
-    peers: Mutex<HashMap<(NodeId, Lane), mpsc::Sender<pb::RaftFrame>>>,
+    peers: Mutex<HashMap<(NodeId, Traffic), Peer>>,
     pace: Arc<Pace>,
+}
+
+/// The latest attempt to connect to a node, and its connection.
+struct Peer {
+    outlet: Arc<Outlet<pb::RaftFrame>>,
+    task: AbortOnDropHandle<()>,
+    /// Whether the log has said that the attempts fail.
+    is_reported: Arc<AtomicBool>,
 }
 
 /// A runtime of one thread, which ends when this is dropped.
@@ -79,39 +88,49 @@ impl RemoteTransport {
         }))
     }
 
-    fn start_peer(&self, node: NodeId, lane: Lane) -> mpsc::Sender<pb::RaftFrame> {
-        let (queue, frames) = mpsc::channel(FRAME_QUEUE_LEN);
-        let link = PeerLink { node, resolver: self.resolver.clone(), handle: self.handle.clone() };
-        let runtime = match lane {
-            Lane::Data => &self.runtime,
-            Lane::Control => &self.control.runtime,
+    /// The outlet of a connection. After a break, the next frame begins another attempt.
+    fn outlet(&self, node: NodeId, traffic: Traffic) -> Arc<Outlet<pb::RaftFrame>> {
+        let mut peers = self.peers.lock();
+        let is_reported = match peers.get(&(node, traffic)) {
+            Some(peer) if !peer.task.is_finished() => return peer.outlet.clone(),
+            Some(peer) => peer.is_reported.clone(),
+            None => Arc::default(),
         };
-        runtime.spawn(link.run(frames));
-        queue
+        let (outlet, queue) = Outlet::new(FRAME_QUEUE_LEN);
+        let attempt = Attempt {
+            node,
+            traffic,
+            resolver: self.resolver.clone(),
+            handle: self.handle.clone(),
+            outlet: outlet.clone(),
+            is_reported: is_reported.clone(),
+        };
+        let runtime =
+            if traffic == Traffic::Control { &self.control.runtime } else { &self.runtime };
+        let task = AbortOnDropHandle::new(runtime.spawn(attempt.run(queue)));
+        peers.insert((node, traffic), Peer { outlet: outlet.clone(), task, is_reported });
+        outlet
+    }
+
+    /// The number of the worker that has sent a frame of the data lane.
+    fn worker_of(&self, frame: &pb::RaftFrame) -> Option<u8> {
+        let range = RangeId(frame.messages.first()?.range_id);
+        self.handle.get()?.shared.worker_of(range).try_into().ok()
     }
 }
 
 impl RaftTransport for RemoteTransport {
     fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame) {
-        let frame = pb::RaftFrame { to_node: node.0, ..frame };
-        let mut peers = self.peers.lock();
-        let queue = peers.entry((node, lane)).or_insert_with(|| self.start_peer(node, lane));
-        match queue.try_send(frame) {
+        let traffic = match lane {
+            Lane::Data => Traffic::Entries { worker: self.worker_of(&frame).unwrap_or_default() },
+            Lane::Control => Traffic::Control,
+        };
+        let outlet = self.outlet(node, traffic);
+        if !outlet.offer(pb::RaftFrame { to_node: node.0, ..frame }) {
+            tracing::debug!(%node, "a Raft frame was dropped");
+        } else if outlet.backlog() == CONGESTED_FRAMES {
             // The queue of a dead peer passes this length once, or is emptied before.
-            Ok(()) if FRAME_QUEUE_LEN - queue.capacity() == CONGESTED_FRAMES => {
-                self.pace.note_congestion()
-            }
-            Ok(()) => {}
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                tracing::debug!(%node, "a Raft frame was dropped: the queue is full");
-            }
-            // A broken request kept the queue: its task has ended, and another takes over.
-            Err(mpsc::error::TrySendError::Closed(frame)) => {
-                *queue = self.start_peer(node, lane);
-                if queue.try_send(frame).is_err() {
-                    tracing::debug!(%node, "a Raft frame was dropped");
-                }
-            }
+            self.pace.note_congestion();
         }
     }
 
@@ -134,98 +153,46 @@ impl RaftTransport for RemoteTransport {
     }
 }
 
-async fn client(resolver: &dyn Resolver, node: NodeId) -> Result<NodeClient<Channel>, String> {
-    let addr = resolver.rpc_addr(node).ok_or("its address is not known")?;
-    let channel = RemoteNode::connect(&addr).await.map_err(|e| e.to_string())?;
-    Ok(NodeClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX))
+fn address(resolver: &dyn Resolver, node: NodeId) -> Result<String, String> {
+    resolver.rpc_addr(node).ok_or_else(|| String::from("its address is not known"))
 }
 
-struct PeerLink {
+struct Attempt {
     node: NodeId,
+    traffic: Traffic,
     resolver: Arc<dyn Resolver>,
     handle: Arc<OnceLock<RaftHandle>>,
+    outlet: Arc<Outlet<pb::RaftFrame>>,
+    is_reported: Arc<AtomicBool>,
 }
 
-impl PeerLink {
-    /// Until the transport is dropped: connect, stream, and after a break drop what has waited
-    /// meanwhile (it is stale, and Raft sends again).
-    async fn run(self, mut frames: mpsc::Receiver<pb::RaftFrame>) {
-        let mut said = false;
-        loop {
-            match client(&*self.resolver, self.node).await {
-                Ok(client) => {
-                    said = false;
-                    match self.stream(client, frames).await {
-                        Some(rest) => frames = rest,
-                        None => return,
-                    }
-                }
-                Err(why) if !said => {
-                    said = true;
-                    tracing::info!(node = %self.node, why, "no connection for Raft traffic");
-                }
-                Err(_) => {}
-            }
-            if let Some(handle) = self.handle.get() {
-                handle.unreachable(self.node);
-            }
-            tokio::time::sleep(RECONNECT_AFTER).await;
-            loop {
-                match frames.try_recv() {
-                    Ok(_) => {}
-                    Err(mpsc::error::TryRecvError::Empty) => break,
-                    Err(mpsc::error::TryRecvError::Disconnected) => return,
-                }
-            }
-        }
-    }
-
-    /// Streams until the connection breaks and gives the queue back; `None` once it is closed.
-    async fn stream(
-        &self,
-        mut client: NodeClient<Channel>,
-        frames: mpsc::Receiver<pb::RaftFrame>,
-    ) -> Option<mpsc::Receiver<pb::RaftFrame>> {
-        let slot = Arc::new(Mutex::new(None));
-        let lent = Lent { frames: Some(frames), back: slot.clone() };
-        let outcome = client.raft(lent.into_stream()).await;
-        if let Err(status) = outcome {
-            tracing::info!(node = %self.node, %status, "the Raft stream ended");
+impl Attempt {
+    /// Connects, and sends until the connection breaks. Frames are then dropped until the next
+    /// attempt is due: they would be stale, and Raft sends again.
+    async fn run(self, queue: mpsc::Receiver<pb::RaftFrame>) {
+        if let Err(why) = self.connect_and_send(queue).await
+            && !self.is_reported.swap(true, Ordering::Relaxed)
+        {
+            tracing::info!(node = %self.node, why, "no connection for Raft traffic");
         }
         if let Some(handle) = self.handle.get() {
             handle.unreachable(self.node);
         }
-        // The stream is dropped with the request: the queue is back, unless tonic still holds it.
-        for _ in 0..100 {
-            if let Some(frames) = slot.lock().take() {
-                return (!frames.is_closed() || !frames.is_empty()).then_some(frames);
+        tokio::time::sleep(RECONNECT_AFTER).await;
+    }
+
+    async fn connect_and_send(&self, queue: mpsc::Receiver<pb::RaftFrame>) -> Result<(), String> {
+        let addr = address(&*self.resolver, self.node)?;
+        let dialed = connection::dial(&addr, self.traffic).await.map_err(|e| e.to_string())?;
+        self.is_reported.store(false, Ordering::Relaxed);
+        match dialed {
+            Dialed::Framed(link) => {
+                connection::run(link, &self.outlet, queue, |()| {}).await.map_err(|e| e.to_string())
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            Dialed::Grpc(mut client) => {
+                client.raft(ReceiverStream::new(queue)).await.map(drop).map_err(|e| e.to_string())
+            }
         }
-        None
-    }
-}
-
-/// A queue lent to a request; it comes back when the request drops it.
-struct Lent {
-    frames: Option<mpsc::Receiver<pb::RaftFrame>>,
-    back: Arc<Mutex<Option<mpsc::Receiver<pb::RaftFrame>>>>,
-}
-
-impl Lent {
-    fn into_stream(mut self) -> impl Stream<Item = pb::RaftFrame> + Send + 'static {
-        futures::stream::poll_fn(move |cx| match &mut self.frames {
-            Some(frames) => frames.poll_recv(cx),
-            None => std::task::Poll::Ready(None),
-        })
-    }
-}
-
-impl Drop for Lent {
-    fn drop(&mut self) {
-        *self.back.lock() = self.frames.take();
     }
 }
 
@@ -237,9 +204,10 @@ async fn stream_snapshot(
     snapshot: &OutgoingSnapshot,
 ) -> Result<(), String> {
     let handle = handle.get().ok_or("the node is not started")?;
-    let mut client = client(resolver, node).await?;
+    let addr = address(resolver, node)?;
+    let mut client = connection::grpc_client(&addr).await.map_err(|e| e.to_string())?;
     let (chunks, stream) = mpsc::channel(2);
-    let stream = tokio_stream::wrappers::ReceiverStream::new(stream);
+    let stream = ReceiverStream::new(stream);
     let feed = async {
         for (number, file) in snapshot.files.iter().enumerate() {
             let head = pb::SnapshotHead {
@@ -293,16 +261,16 @@ async fn feed_file(
     send_part(chunks, Part::Tail(pb::SnapshotTail { crc32: crc.finalize() })).await
 }
 
-/// The server's side of `Raft`: hands each frame to the driver until the stream ends.
+/// Hands each frame of a connection to the driver, until the stream ends.
 ///
 /// # Errors
 /// An error of the stream, or a frame for another node. Its sender then resolves the name again.
-pub async fn serve_raft(
+pub async fn serve_raft<E: Into<Status>>(
     handle: &RaftHandle,
-    mut frames: Streaming<pb::RaftFrame>,
+    mut frames: impl Stream<Item = Result<pb::RaftFrame, E>> + Unpin,
 ) -> Result<pb::RaftEnd, Status> {
     while let Some(frame) = frames.next().await {
-        let frame = frame?;
+        let frame = frame.map_err(E::into)?;
         if ![0, handle.node().0].contains(&frame.to_node) {
             return Err(Status::failed_precondition("another node has this address"));
         }

@@ -148,6 +148,15 @@ async fn no_user_passes_as_a_node() {
     // The first user may ask for the status, but may make no other call between nodes.
     let first = Arc::new(Certs::of_user(certs(), "quorate").expect("its certificate"));
     let addr = cluster.rpc_addr(0).to_owned();
+    let node = Arc::new(Certs::of_node(certs()).expect("its certificate"));
+    for (shown, traffic) in [&node, &first].into_iter().flat_map(|of| [(of, 0), (of, 1), (of, 2)]) {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        let mut link = link::to_node(&addr, Some(shown)).await.expect("it is let in");
+        link.write_all(&[b'Q', b'R', b'T', b'1', traffic, 0]).await.expect("written");
+        link.flush().await.expect("written");
+        let is_greeted = link.read_exact(&mut [0; 4]).await.is_ok();
+        assert_eq!(is_greeted, Arc::ptr_eq(shown, &node), "only nodes may send frames");
+    }
     let connector = tower::service_fn(move |_| {
         let (addr, first) = (addr.clone(), first.clone());
         async move { link::to_node(&addr, Some(&first)).await.map(TokioIo::new) }

@@ -19,7 +19,7 @@ use quorate_txn::config::MAX_CLOCK_OFFSET;
 
 use crate::engine::{Batch, Cf, Engine, KeySpan, MemEngine};
 use crate::log::{LogStore, MemLog};
-use crate::raft::runtime::drain;
+use crate::raft::poller::drain;
 use crate::raft::*;
 use crate::transport::local::Router;
 use crate::transport::{OutgoingSnapshot, RaftTransport};

@@ -1,15 +1,17 @@
-//! The driver as a node runs it: threads, RocksDB, raft-engine, tonic on loopback.
+//! The driver as a node runs it: threads, RocksDB, raft-engine, sockets on loopback.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use parking_lot::Mutex;
 use quorate_proto::pb::node_server::{Node, NodeServer};
-use quorate_proto::{NodeId, PeerId, RangeId, Timestamp, pb};
+use quorate_proto::tls::Link;
+use quorate_proto::{CallError, NodeId, NodeService, PeerId, RangeId, Timestamp, pb};
 use quorate_txn::clock::{NodeClock, PhysicalClock};
 use quorate_txn::config::MAX_CLOCK_OFFSET;
-use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::harness::{Book, Factory, RANGE, descriptor};
@@ -18,6 +20,7 @@ use crate::engine::{Cf, Engine};
 use crate::log::store::{LogConfig, RaftEngineLog};
 use crate::raft::*;
 use crate::transport::Resolver;
+use crate::transport::port::Port;
 use crate::transport::remote::{RemoteTransport, serve_raft, serve_snapshot};
 
 #[derive(Debug)]
@@ -71,6 +74,16 @@ impl Node for Server {
     }
 }
 
+#[tonic::async_trait]
+impl NodeService for Server {
+    async fn call(&self, _: pb::Call) -> Result<pb::Reply, CallError> {
+        Ok(pb::Reply::default())
+    }
+}
+
+/// This node serves only through tonic, like a release without frames.
+const OLD_NODE: u64 = 3;
+
 struct RealNode {
     running: Running,
     engine: Arc<RocksEngine>,
@@ -100,7 +113,7 @@ async fn start(id: u64, dir: &std::path::Path, addresses: &Arc<Addresses>) -> Re
     let config = RaftConfig {
         node: NodeId(id),
         cluster_id: Bytes::from_static(b"0123456789abcdef"),
-        workers: 2,
+        workers: if id == 1 { 1 } else { 2 },
         seed: id,
         snapshot_dir: dir.join("snapshots"),
     };
@@ -109,11 +122,15 @@ async fn start(id: u64, dir: &std::path::Path, addresses: &Arc<Addresses>) -> Re
     let addr = listener.local_addr().unwrap().to_string();
     addresses.0.lock().push((NodeId(id), addr));
     let server = NodeServer::new(Server(driver.handle()));
-    tokio::spawn(
-        tonic::transport::Server::builder()
-            .add_service(server)
-            .serve_with_incoming(TcpListenerStream::new(listener)),
-    );
+    let server = tonic::transport::Server::builder().add_service(server);
+    let sockets = TcpIncoming::from(listener).with_nodelay(Some(true));
+    if id == OLD_NODE {
+        tokio::spawn(server.serve_with_incoming(sockets));
+    } else {
+        let (port, links) = Port::new(Arc::new(Server(driver.handle())), Some(driver.handle()));
+        tokio::spawn(server.serve_with_incoming(links));
+        tokio::spawn(port.serve(sockets.map(|socket| socket.map(Link::Plain))));
+    }
     RealNode { running: driver.run_on_threads(&runtime).unwrap(), engine, book, clock }
 }
 
@@ -168,7 +185,7 @@ async fn write(nodes: &[RealNode], leader: usize, token: u64, data: String) -> D
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_real_nodes_replicate_over_tonic_and_a_fourth_gets_a_snapshot() {
+async fn three_real_nodes_replicate_across_releases_and_a_fourth_gets_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = Arc::new(Addresses::default());
     let mut nodes = Vec::new();
