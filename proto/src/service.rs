@@ -28,6 +28,16 @@ pub trait NodeService: Send + Sync + 'static {
         None
     }
 
+    /// Like [`Self::read_now`]. If the key has a row, the same visit makes a first attempt at a
+    /// request for its lock. An attempt without a response may have taken the lock.
+    fn read_and_lock_now(
+        &self,
+        _read: &KeyRead<'_>,
+        _lock: &pb::LockRequest,
+    ) -> Option<(Option<Bytes>, Option<pb::LockResponse>)> {
+        None
+    }
+
     /// Answers such a caller without waiting. `None` if that takes a call, which may then repeat
     /// the request.
     fn answer_now(

@@ -61,6 +61,7 @@ pub mod internal;
 pub mod large;
 pub mod listing;
 mod local;
+mod local_scans;
 pub mod locks;
 mod meter;
 pub mod observed;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_proto::{KeyRead, NodeService, TxnId};
+use quorate_proto::{KeyRead, NodeService, Timestamp, TxnId};
 use quorate_txn::clock::Standing;
 
 use crate::KvClient;
@@ -26,8 +26,12 @@ pub(crate) struct LocalRange {
 }
 
 impl LocalRange {
-    fn name(&self) -> pb::RangeRef {
+    pub fn name(&self) -> pb::RangeRef {
         pb::RangeRef { range_id: self.range.range_id, epoch: self.range.epoch }
+    }
+
+    pub fn descriptor(&self) -> &pb::RangeDescriptor {
+        &self.range
     }
 
     pub fn covers(&self, key: &[u8]) -> bool {
@@ -36,6 +40,14 @@ impl LocalRange {
 
     pub fn answer(&self, request: &range_request::Body) -> Option<range_response::Body> {
         self.node.answer_now(self.name(), request)
+    }
+
+    pub fn read_and_lock(
+        &self,
+        read: &KeyRead<'_>,
+        lock: &pb::LockRequest,
+    ) -> Option<(Option<Bytes>, Option<pb::LockResponse>)> {
+        self.node.read_and_lock_now(read, lock)
     }
 }
 
@@ -55,22 +67,31 @@ impl KvClient {
     /// Reads the current value of a key as a transaction of its own, as if under these weak table
     /// locks (rule R11). `None` if that needs a real transaction.
     pub fn read_alone(&self, key: &Bytes, tables: &[TableLock]) -> Option<Option<Bytes>> {
+        self.alone(key, tables, |local, (read_ts, uncertain_upto)| {
+            let range = local.name();
+            let txn = TxnId::default();
+            let read = KeyRead { range, key, txn, read_ts, uncertain_upto, observed: read_ts };
+            local.node.read_now(&read)
+        })
+    }
+
+    /// Makes such a read at the range of a key. `read` gets the read timestamp, which is a reading
+    /// of this node's clock, and the end of its uncertainty window.
+    pub(crate) fn alone<T>(
+        &self,
+        key: &[u8],
+        tables: &[TableLock],
+        read: impl FnOnce(&LocalRange, (Timestamp, Timestamp)) -> Option<T>,
+    ) -> Option<T> {
         let clock = self.clock();
         // Read before the clock, so that a fault detected in between also covers this reading.
         let times_off = clock.times_off();
         let local = self.sender().local_range(key)?;
         let exclusions = self.table_locks.exclusions_if_free(tables)?;
         let read_ts = clock.now();
-        let value = local.node.read_now(&KeyRead {
-            range: local.name(),
-            key,
-            txn: TxnId::default(),
-            read_ts,
-            uncertain_upto: read_ts.bound_after(clock.max_offset()),
-            observed: read_ts,
-        })?;
+        let found = read(&local, (read_ts, read_ts.bound_after(clock.max_offset())))?;
         (clock.times_off() == times_off && self.table_locks.exclusions() == exclusions)
-            .then_some(value)
+            .then_some(found)
     }
 }
 

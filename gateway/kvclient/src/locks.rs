@@ -139,7 +139,7 @@ struct State {
     waits_for: Option<pb::RowLock>,
     /// The last interrupted wait.
     cut_off: Option<CutOff>,
-    /// The last description of the owner, which the statements of a routine share.
+    /// The last description of the owner, in which its statements replace only the text.
     described: Option<Box<(StatementInfo, pb::LockOwner)>>,
     /// A copy has met something that only its lender may do.
     is_refused: bool,
@@ -296,15 +296,18 @@ impl Locks {
     /// Describes the owner for other sessions, while it runs a statement.
     pub(crate) fn who(&self, began: Timestamp, info: &StatementInfo) -> pb::LockOwner {
         let described = &mut self.owner.state.lock().described;
-        match described.as_deref() {
-            Some((known, who)) if known.is_same(info) => who.clone(),
-            known => {
-                let id = known.map_or_else(|| self.owner.id.to_bytes(), |(_, who)| who.id.clone());
-                let session = self.owner.lender.unwrap_or(info.session);
-                let who = pb::LockOwner { id, session, ..self.kv.who(began, info) };
-                described.insert(Box::new((info.clone(), who))).1.clone()
-            }
+        let Some((known, who)) = described.as_deref_mut().filter(|old| old.0.is_same_session(info))
+        else {
+            let session = self.owner.lender.unwrap_or(info.session);
+            let who =
+                pb::LockOwner { id: self.id().to_bytes(), session, ..self.kv.who(began, info) };
+            return described.insert(Box::new((info.clone(), who))).1.clone();
+        };
+        if !known.is_same(info) {
+            known.statement = info.statement.clone();
+            who.statement = self.kv.redacted_texts.of(&info.statement);
         }
+        who.clone()
     }
 
     /// Runs a wait for something other than rows under deadlock detection. Fails with the cycle if

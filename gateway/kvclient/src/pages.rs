@@ -73,6 +73,25 @@ pub fn progress(
     (covered, left)
 }
 
+/// The request for the rows of a part of a scan's span, by no transaction.
+pub fn rows_request(
+    req: &ScanRequest,
+    clipped: &Span,
+    (read_ts, uncertain_upto): (Timestamp, Timestamp),
+    bytes_max: u64,
+) -> pb::ScanRequest {
+    pb::ScanRequest {
+        read_ts: read_ts.0,
+        uncertain_upto: uncertain_upto.0,
+        start: clipped.start.clone(),
+        end: clipped.end.clone(),
+        reverse: req.reverse,
+        rows_max: req.rows_max.unwrap_or(0),
+        bytes_max,
+        ..pb::ScanRequest::default()
+    }
+}
+
 impl KvClient {
     /// The shares that the first `most` ranges have of a span, or the last with `reverse`, and the
     /// rest of the span.
@@ -250,19 +269,12 @@ impl Txn {
         self.counters.sample.note(&clipped.start);
         let scan = pb::ScanRequest {
             txn_id: self.id.to_bytes(),
-            read_ts: read_ts.0,
-            uncertain_upto: uncertain_upto.0,
-            start: clipped.start.clone(),
-            end: clipped.end.clone(),
-            reverse: req.reverse,
-            rows_max: req.rows_max.unwrap_or(0),
-            bytes_max,
             program,
             changed_after: past.changes_after.0,
             history_after: past.history_after.0,
             pushed: self.pushed_beyond(read_ts),
             entry_layout: self.current.behind.lock().layout_of(&clipped.start),
-            ..pb::ScanRequest::default()
+            ..rows_request(req, &clipped, (read_ts, uncertain_upto), bytes_max)
         };
         let key = if req.reverse { range.start.clone() } else { clipped.start.clone() };
         Ok((Outgoing { key, body: range_request::Body::Scan(scan) }, clipped, read_ts))

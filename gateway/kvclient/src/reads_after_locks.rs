@@ -38,6 +38,10 @@ impl Txn {
         self.state.lock().grants.iter().for_each(|grants| grants.note(self.kv.clock()));
     }
 
+    pub(crate) fn note_write(&self) {
+        self.state.lock().grants.iter().for_each(|grants| grants.note_write(self.kv.clock()));
+    }
+
     /// The last grant, if the transaction's reads must not be older than it.
     pub fn heeded_grant(&self) -> Option<Timestamp> {
         Some(self.state.lock().heeded_grant()).filter(|grant| *grant > self.begun)

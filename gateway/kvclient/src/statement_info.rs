@@ -40,7 +40,12 @@ pub struct StatementInfo {
 impl StatementInfo {
     /// Whether both are copies of one description.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.statement, &other.statement)
+        Arc::ptr_eq(&self.statement, &other.statement) && self.is_same_session(other)
+    }
+
+    /// Whether both differ at most in their statement.
+    pub(crate) fn is_same_session(&self, other: &Self) -> bool {
+        self.role == other.role
             && Arc::ptr_eq(&self.application, &other.application)
             && (self.session, self.origin) == (other.session, other.origin)
     }
@@ -75,7 +80,7 @@ impl Default for RedactedTexts {
 }
 
 impl RedactedTexts {
-    fn of(&self, text: &Arc<str>) -> Bytes {
+    pub(crate) fn of(&self, text: &Arc<str>) -> Bytes {
         // The cache would keep the memory of a long text.
         if text.is_empty() || text.len() > 8 * TEXT_READ_MAX {
             return redacted(text);

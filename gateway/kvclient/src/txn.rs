@@ -9,6 +9,7 @@ mod assumed;
 mod behind;
 mod history;
 mod lending;
+mod local_locks;
 mod lock_check;
 mod reuse;
 mod sharing;
@@ -46,6 +47,8 @@ use crate::runtime;
 
 /// Referenced rows spill as if each took so much of the write buffer.
 const PARENT_BYTES: usize = 512;
+/// A statement leaves the next one room for so many locked rows.
+const LOCKED_ROWS_KEPT: usize = 16;
 
 /// An open transaction. Reads of one statement may run in parallel.
 ///
@@ -119,7 +122,7 @@ pub(super) struct Own {
     /// The rows of the storage that the transaction has created are in the ranges (rule I5).
     pub(super) has_ingested: bool,
     /// The last statement that has written.
-    writer: Option<Arc<Current>>,
+    writer: Option<StatementInfo>,
     pub(super) locked: LockedRows,
     /// The right for the catalog with which future snapshots are read.
     pub(super) right: Option<Arc<dyn ReadRight>>,
@@ -296,7 +299,12 @@ impl Txn {
         }
         let number = times.statements;
         let row_locks_before = self.locks.mark();
-        renew(&mut self.current, Current::new(info, number, row_locks_before));
+        let mut current = Current::new(info, number, row_locks_before);
+        if let Some(last) = Arc::get_mut(&mut self.current) {
+            last.locked_rows.get_mut().clear();
+            std::mem::swap(&mut last.locked_rows, &mut current.locked_rows);
+        }
+        renew(&mut self.current, current);
         self.frozen = None;
         if first {
             self.times_off = times_off;
@@ -361,11 +369,13 @@ impl Txn {
     /// locks that only earlier attempts needed.
     pub fn mark_returned(&self) {
         self.current.given.store(true, Ordering::Relaxed);
-        let mut kept = std::mem::take(&mut *self.current.locked_rows.lock());
+        let mut kept = self.current.locked_rows.lock();
         if !self.current.keeps_all_locks.load(Ordering::Relaxed) {
             kept.sort_unstable();
             self.locks.keep_since(self.current.row_locks_before, &kept);
         }
+        kept.clear();
+        kept.shrink_to(LOCKED_ROWS_KEPT);
     }
 
     /// Makes the statement keep the locks that statements inside it acquire.
@@ -612,8 +622,7 @@ impl Txn {
             start: None,
             epoch: None,
             lock_owner: self.locks.owner(),
-            who: state.writer.as_ref().and_then(|statement| {
-                let info = &statement.info;
+            who: state.writer.as_ref().and_then(|info| {
                 (!info.statement.is_empty()).then(|| self.kv.who(self.begun, info))
             }),
             times_off: self.times_off,

@@ -61,6 +61,27 @@ impl Admission {
         locks.map_or(Ok(()), |command| self.restrictions.check_may_write(&command))
     }
 
+    /// Checks that a plan may run.
+    pub(super) fn check(&self, demands: &Demands) -> Result<(), SqlError> {
+        self.check_read_only(demands)?;
+        if self.restricts_views {
+            demands.check_views(&self.privileges.catalog, || true)?;
+        }
+        // A statement has waited for such a table when it took its relations.
+        if let Some(table) = self.written(demands).find(|table| is_closed(table)) {
+            return Err(messages::under_way(&table.name));
+        }
+        self.privileges.check_demands(demands)?;
+        self.session.check(&self.privileges, demands)?;
+        if self.is_historical {
+            self.privileges.check_same_rules(&demands.needs)?;
+        }
+        if let Some(past) = self.past.as_ref().filter(|_| !self.privileges.is_superuser()) {
+            past.check(&self.privileges.catalog, self.privileges.role, &demands.needs)?;
+        }
+        Ok(())
+    }
+
     /// An autocommit statement locks no rows, because its commit follows at once. It locks from the
     /// first table on that has had a conflict recently.
     fn choose_locking(&self, demands: &Demands, txn: &dyn KvTxn) {
@@ -90,6 +111,10 @@ impl Admit for Admission {
         self.nested.as_ref().is_some_and(|nested| nested.needs_newer_catalog())
     }
 
+    fn has_newest_catalog(&self) -> bool {
+        self.nested.as_ref().is_some_and(|nested| nested.usage.is_newest(&nested.view))
+    }
+
     fn as_read_only(&self) -> Arc<dyn Admit> {
         let mut admission = self.clone();
         admission.restrictions.read_only = true;
@@ -110,22 +135,7 @@ impl Admit for Admission {
     }
 
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> Result<(), SqlError> {
-        self.check_read_only(demands)?;
-        if self.restricts_views {
-            demands.check_views(&self.privileges.catalog, || true)?;
-        }
-        // A statement has waited for such a table when it took its relations.
-        if let Some(table) = self.written(demands).find(|table| is_closed(table)) {
-            return Err(messages::under_way(&table.name));
-        }
-        self.privileges.check_demands(demands)?;
-        self.session.check(&self.privileges, demands)?;
-        if self.is_historical {
-            self.privileges.check_same_rules(&demands.needs)?;
-        }
-        if let Some(past) = self.past.as_ref().filter(|_| !self.privileges.is_superuser()) {
-            past.check(&self.privileges.catalog, self.privileges.role, &demands.needs)?;
-        }
+        self.check(demands)?;
         self.choose_locking(demands, txn);
         Ok(())
     }

@@ -24,7 +24,7 @@ pub(super) fn run_as_first_role(
         session.client.is_internal = true;
         for statement in session.split(&sql)?.iter() {
             let prepared = session.prepare(statement.clone(), &[]).await?;
-            session.run(&prepared, Vec::new(), Situation::default()).await?;
+            session.run(&prepared, Default::default(), Situation::default()).await?;
         }
         session.finish_implicit().await
     })

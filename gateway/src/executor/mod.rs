@@ -9,7 +9,8 @@
 //! 5. [`Executor::finish_implicit`]: the implicit transaction commits
 //!    ([`quorate_kvclient::commit`]) before success is reported to the client.
 //!
-//! A lone query for the row of one primary key skips steps 3 to 5 if it can (rule R11).
+//! A lone query for the row of one primary key skips steps 3 to 5 if it can (rule R11). In a
+//! block, a short statement runs *flat*: it repeats only a few of the checks in step 3 (rule R12).
 
 mod admin;
 mod admission;

@@ -147,12 +147,13 @@ impl Recorder {
         &mut self,
         (client, settings): (&Client, &SessionSettings),
         (began, statement): (Duration, &Statement),
-        (rows, keys): (usize, &[Bytes]),
+        (rows, (keys, rows_read)): (usize, (&[Bytes], usize)),
     ) {
         self.begin_transaction_at(Some(began));
         self.begin_statement_at(began, statement, Costs::default());
         let now = self.now();
-        let costs = Costs { ranges: 1, rpc_rounds: 1, rows_read: 1, ..Costs::default() };
+        let costs =
+            Costs { ranges: 1, rpc_rounds: 1, rows_read: rows_read as u64, ..Costs::default() };
         self.current.ended(now, costs);
         self.measure(client, settings, (now.saturating_sub(began), rows), (0, keys));
         self.current.commit((now, costs), (now, costs), Ok(Committed::Nothing));

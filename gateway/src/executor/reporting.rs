@@ -38,7 +38,7 @@ pub(super) fn rows_of(
     Box::pin(async move {
         session.client.is_internal = true;
         let (prepared, mut all) = (session.prepare(statement, &[]).await?, Vec::new());
-        let running = session.run(&prepared, Vec::new(), Situation::default());
+        let running = session.run(&prepared, Default::default(), Situation::default());
         if let Outcome::Command { rows: Some(mut rows), .. } | Outcome::Rows(mut rows) =
             running.await?
         {

@@ -199,5 +199,5 @@ impl TextFormat {
     }
 }
 
-/// Values bound to a statement's parameters.
-pub type Params = Vec<Datum<'static>>;
+/// Values bound to a statement's parameters. Its portal, its attempts and its replay share them.
+pub type Params = Arc<[Datum<'static>]>;

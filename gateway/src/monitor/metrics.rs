@@ -47,6 +47,8 @@ pub struct SessionMetrics {
     pub returned: AtomicU64,
     /// The queries by key that needed no transaction.
     pub key_reads: AtomicU64,
+    /// The statements of blocks that ran flat.
+    pub flat: AtomicU64,
     errors: IntCounterVec,
     allocations: AtomicU64,
 }
@@ -69,6 +71,7 @@ impl Default for SessionMetrics {
             forwarded: AtomicU64::new(0),
             returned: AtomicU64::new(0),
             key_reads: AtomicU64::new(0),
+            flat: AtomicU64::new(0),
             errors,
             allocations: AtomicU64::new(0),
         }
@@ -131,6 +134,7 @@ impl Scrape {
                 "Allocations of sessions.",
             ),
             ("key_reads", count(&gateway.metrics.key_reads), "Queries without a transaction."),
+            ("flat_statements", count(&gateway.metrics.flat), "Short statements of blocks."),
             ("reference_reads", count(&gateway.kv().copies.reads), "Reads of tables in memory."),
             ("forwarded_statements", count(&gateway.metrics.forwarded), "Run by other nodes."),
             ("returned_statements", count(&gateway.metrics.returned), "Forwarded in vain."),

@@ -1,11 +1,12 @@
-//! Answers a lone query for the row of one primary key, which needs no transaction (rule R11).
+//! Answers a lone query for one primary key or a short span of them, which needs no transaction
+//! (rule R11).
 
 use quorate_planner::keyenc::Datum;
 use quorate_planner::types::Format;
 
 use super::Session;
 use super::output::{Answer, Output, Tag};
-use super::portals::{Failure, Portal};
+use super::portals::Portal;
 use super::row_ids::SentRowIds;
 use crate::executor::{KeyQuery, PreparedStatement};
 
@@ -38,44 +39,42 @@ impl Session {
         if !std::mem::replace(&mut self.keeps_deadline, true) {
             self.restart_deadline();
         }
-        let Some(query) = self.executor.read_by_key(prepared, params) else { return false };
+        let Some(mut query) = self.executor.read_by_key(prepared, params) else { return false };
         let start = out.mark();
-        if !matches!(self.put_key_query(&query, formats, out), Ok(true)) {
+        let Some(rows) = self.put_key_query(&mut query, formats, out) else {
             out.back_to(start);
             return false;
-        }
-        self.executor.key_query_ended(&prepared.statement, &query);
+        };
+        self.executor.key_query_ended(&prepared.statement, &query, rows);
         self.keeps_deadline = false;
         true
     }
 
-    /// Returns `false` if the result has a `ctid` that must change its form, or is so large that a
-    /// timeout must be able to interrupt its sending.
+    /// Returns the number of rows. `None` if the result has an error or a `ctid` that must change
+    /// its form, or is so large that a timeout must be able to interrupt its sending.
     fn put_key_query(
         &mut self,
-        KeyQuery { columns, result, .. }: &KeyQuery,
+        KeyQuery { columns, result, .. }: &mut KeyQuery,
         formats: Option<&[Format]>,
         out: &mut impl Output,
-    ) -> Result<bool, Failure> {
+    ) -> Option<usize> {
         let as_text;
         let formats = match formats {
             Some(formats) => formats,
             None => {
-                as_text = self.portals.formats(&[], columns.len())?;
-                out.put(Answer::Columns(columns, &as_text))?;
+                as_text = self.portals.formats(&[], columns.len()).ok()?;
+                out.put(Answer::Columns(columns, &as_text)).ok()?;
                 &as_text
             }
         };
         let is_binary = |place: usize| formats.get(place) == Some(&Format::Binary);
         if SentRowIds::of(columns, &self.executor, is_binary).is_some() {
-            return Ok(false);
+            return None;
         }
-        let row = result.row();
-        let rows = usize::from(row.is_some());
-        if let Some(values) = row {
-            self.executor.text_format(columns).with(|| out.row(values, (columns, formats)))?;
-        }
-        out.put(Answer::Complete(Tag { command: None, rows }))?;
-        Ok(!out.is_full())
+        let rows = self.executor.text_format(columns).with(|| {
+            result.put_rows(|values| out.row(values, (columns, formats)).map(|()| !out.is_full()))
+        })?;
+        out.put(Answer::Complete(Tag { command: None, rows })).ok()?;
+        (!out.is_full()).then_some(rows)
     }
 }

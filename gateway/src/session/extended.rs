@@ -6,7 +6,7 @@ use super::output::{Answer, Output, Tag};
 use super::portals::{Failure, Portal};
 use super::statement_retry::Replay;
 use super::{Session, counted, duplicate};
-use crate::executor::Outcome;
+use crate::executor::{Outcome, Params};
 
 impl Session {
     pub(super) async fn parse(
@@ -87,8 +87,7 @@ impl Session {
             self.portals.put_portal(name, portal);
             return Err(error.into());
         }
-        let remembered = self.block.is_some();
-        let params = if remembered { portal.params.clone() } else { Vec::new() };
+        let params = if self.block.is_some() { portal.params.clone() } else { Params::default() };
         if fresh {
             if !self.begin_portal(&mut portal, limit != usize::MAX, out).await? {
                 self.portals.put_portal(name, portal);

@@ -23,6 +23,8 @@ use crate::executor::{Params, PreparedStatement, RowSource};
 
 /// The largest parameters that are kept for retrying a statement.
 const PARAMS_BYTES_MAX: usize = 1 << 20;
+/// A session keeps the room to parse so many parameters.
+const PARAMS_KEPT: usize = 256;
 
 /// Named statements and portals; the empty name is the unnamed one.
 #[derive(Default)]
@@ -35,6 +37,8 @@ pub struct Portals {
     taken: Option<String>,
     /// The formats of the last result.
     formats: Arc<[Format]>,
+    /// The empty list in which the next parameters are parsed.
+    parsed: Vec<Datum<'static>>,
 }
 
 /// The arguments of a `Bind` message.
@@ -242,16 +246,19 @@ impl Portals {
         format_at(codes, 0)?;
         let is_of_a_user = |ty: &PgType| element_of(*ty).unwrap_or(*ty).is_of_a_user();
         let catalog = types.iter().any(is_of_a_user).then(catalog);
-        let mut params = Params::with_capacity(types.len());
+        let mut parsed = std::mem::take(&mut self.parsed);
         for (place, (value, ty)) in bind.parameters.zip(types).enumerate() {
             let format = format_at(codes, place)?;
             let current = catalog.as_ref().map_or(*ty, |catalog| catalog.with_current_labels(*ty));
             let param = parse_parameter(value, current, format, bind.encoding)?;
-            params.push(match numbers.filter(|_| *ty == TID && !param.is_null()) {
+            parsed.push(match numbers.filter(|_| *ty == TID && !param.is_null()) {
                 Some(numbers) if format == Format::Text => numbers.value_of(param.bytes()?)?,
                 _ => param,
             });
         }
+        let params = if parsed.is_empty() { Params::default() } else { parsed.drain(..).collect() };
+        parsed.shrink_to(PARAMS_KEPT);
+        self.parsed = parsed;
         let formats =
             self.formats(bind.result_formats, prepared.columns().map_or(0, <[_]>::len))?;
         let portal =

@@ -62,7 +62,7 @@ impl Session {
         if is_alone && prepared.may_read_by_key() && self.answer_by_key(prepared, &[], None, out) {
             return Ok(());
         }
-        let outcome = self.run(prepared, Vec::new(), false, out).await?;
+        let outcome = self.run(prepared, Default::default(), false, out).await?;
         self.put_reports(out)?;
         self.forget_statements();
         let (tag, rows) = match outcome {
@@ -87,7 +87,7 @@ impl Session {
         }
         out.put(Answer::Complete(Tag { command: tag.as_deref(), rows: sent }))?;
         let given = self.given(out, from);
-        self.remember(prepared, idle, Vec::new(), &formats, given);
+        self.remember(prepared, idle, Default::default(), &formats, given);
         Ok(())
     }
 }

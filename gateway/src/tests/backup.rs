@@ -67,7 +67,7 @@ impl Cluster {
         for statement in session.split(text)? {
             let ready = session.prepare(statement, &[]).await?;
             found.clear();
-            let outcome = session.run(&ready, Vec::new(), Situation::default()).await?;
+            let outcome = session.run(&ready, Default::default(), Situation::default()).await?;
             if let Outcome::Rows(mut rows) | Outcome::Command { rows: Some(mut rows), .. } = outcome
             {
                 while rows.next().await? {

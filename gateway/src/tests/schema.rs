@@ -330,7 +330,7 @@ async fn a_commit_that_ended_unknown_holds_off_a_schema_change_until_it_is_settl
 async fn run_all(session: &mut Executor, text: &str) -> Result<(), SqlError> {
     for statement in session.split(text)? {
         let ready = session.prepare(statement, &[]).await?;
-        drop(session.run(&ready, Vec::new(), Situation::default()).await?);
+        drop(session.run(&ready, Default::default(), Situation::default()).await?);
     }
     Ok(())
 }

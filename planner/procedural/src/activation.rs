@@ -12,7 +12,7 @@ use quorate_types::memory::Charge;
 
 use crate::domains::Origin;
 use crate::loops::Portions;
-use crate::plans::{Lent, Plans};
+use crate::plans::{Lent, Plan, Plans};
 use crate::program::VariableId;
 use crate::values::{Content, Typed, Value};
 use crate::{Compiled, Host, Request, Response};
@@ -32,6 +32,10 @@ pub(crate) struct Activation {
     pub origins: Vec<(VariableId, Origin)>,
     /// The instance of each expression that has been evaluated.
     pub lent: Vec<Option<Box<Lent>>>,
+    /// The instances of some conversions that need no session, each with its two types.
+    pub conversions: Vec<((PgType, PgType), Box<Lent>)>,
+    /// Some plans that have their table locks and have been admitted by this host (rule R12).
+    pub passed: Vec<Arc<Plan>>,
     /// The next instruction.
     pub at: usize,
     pub loops: Vec<Option<Loop>>,
@@ -136,12 +140,16 @@ impl Activation {
         {
             self.plans = Plans::new(&self.compiled.program);
             self.lent.fill_with(|| None);
+            self.conversions.clear();
         }
+        self.passed.clear();
         self.host = host;
     }
 
     pub async fn request(&mut self, request: Request) -> SqlResult<Response> {
         let response = self.host.request(request, self.nesting).await;
+        // A rollback or a commit has released table locks.
+        self.passed.clear();
         self.refresh();
         response
     }

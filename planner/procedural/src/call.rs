@@ -94,6 +94,8 @@ impl Activation {
             values: compiled.declared.iter().map(|declared| Value::null(declared.ty)).collect(),
             origins: Vec::new(),
             lent: program.queries.iter().map(|_| None).collect(),
+            conversions: Vec::new(),
+            passed: Vec::new(),
             loops: (0..program.loops).map(|_| None).collect(),
             guarded: Vec::new(),
             caught: vec![None; program.handlers],

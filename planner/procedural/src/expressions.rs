@@ -17,6 +17,10 @@ use crate::plans::{Lent, Plan, Visible, binder, parsed};
 use crate::program::QueryId;
 use crate::values::{Typed, Value};
 
+/// The conversions whose instances a call keeps, and the largest value that one of them may hold.
+const CONVERSIONS_KEPT: usize = 16;
+const KEPT_BYTES_MAX: usize = 1 << 10;
+
 fn failed_before() -> SqlError {
     SqlError::internal("an expression is used after its failure")
 }
@@ -199,10 +203,23 @@ impl Activation {
                 return Ok(value);
             }
         }
-        let mut lent =
-            Lent::of(&self.plans.conversion(from, to, &*self.host)?)?.ok_or_else(failed_before)?;
+        let types = (from, to.ty);
+        let kept = self.conversions.iter().position(|(known, _)| *known == types);
+        let mut lent = match kept.filter(|_| to.domain.is_none()) {
+            Some(place) => self.conversions.swap_remove(place).1,
+            None => Lent::of(&self.plans.conversion(from, to, &*self.host)?)?
+                .ok_or_else(failed_before)?,
+        };
+        let is_small = value.length() <= KEPT_BYTES_MAX;
         *lent.scalar.as_mut().ok_or_else(failed_before)?.param(0) = value;
-        Box::pin(self.computed(&mut lent)).await
+        if lent.needs_session || to.domain.is_some() {
+            return Box::pin(self.computed(&mut lent)).await;
+        }
+        let value = poll_fn(|cx| lent.poll(cx)).await?;
+        if is_small && self.conversions.len() < CONVERSIONS_KEPT {
+            self.conversions.push((types, lent));
+        }
+        Ok(value)
     }
 
     /// Converts values to the fields of a row. Fields without a value are NULL.

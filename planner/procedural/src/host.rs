@@ -98,6 +98,9 @@ pub trait Host: Session {
     /// Whether the next statement of a volatile routine must see a newer catalog (rule R7).
     fn needs_newer_catalog(&self) -> bool;
 
+    /// Whether no schema change has been seen since this host's catalog.
+    fn has_newest_catalog(&self) -> bool;
+
     /// The host and the transaction that replace these, if a request has changed the session.
     fn refreshed(&self) -> Option<(Arc<dyn Host>, Arc<dyn KvTxn>)>;
 

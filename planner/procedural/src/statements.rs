@@ -8,7 +8,7 @@ use quorate_catalog::routines::Language;
 use quorate_catalog::store::impact::schema_changed;
 use quorate_commands::{Statement, StatementKind, parse};
 use quorate_rows::plan::Variants;
-use quorate_rows::{Execution, Rows};
+use quorate_rows::{Execution, Rows, Supervision};
 use quorate_syntax::capitals::with_quotes;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -23,6 +23,9 @@ use crate::values::Value;
 
 /// How often a statement is restarted because rows changed before it locked them.
 const RESTARTS_MAX: usize = 100;
+
+/// The most plans that a call remembers as having passed.
+const PASSED_MAX: usize = 32;
 
 /// The number of rows that a plan has written, and the rows that it returns.
 type Attempt = SqlResult<(Option<u64>, Option<Rows>)>;
@@ -64,21 +67,7 @@ impl Activation {
     ) -> SqlResult<Outcome> {
         let (text, using) = match source {
             Source::Static(query) => {
-                let done = loop {
-                    let done = match self.plan_of(*query, limit) {
-                        Ok(plan) => self.execute(&plan, None, is_for_later).await,
-                        Err(error) => Err(self.planning_failed(error)),
-                    };
-                    if !self.has_caught_up().await {
-                        break done;
-                    }
-                };
-                return match self.compiled.def.language {
-                    Language::PlPgSql => done.map_err(|error| {
-                        in_statement(error, &self.compiled.program.queries[*query].text)
-                    }),
-                    Language::Sql => done,
-                };
+                return self.static_outcome((*query, limit), None, is_for_later).await;
             }
             Source::Dynamic(text, using) => (text, using),
         };
@@ -109,7 +98,7 @@ impl Activation {
                 let using = Using(values, &self.compiled.program);
                 let done = match Plan::statement(statement.clone(), &using, limit, &*self.host) {
                     Ok(plan) => {
-                        let done = self.execute(&plan, Some(values), is_for_later).await;
+                        let done = self.execute(&Arc::new(plan), Some(values), is_for_later).await;
                         done.map_err(|error| in_statement(error, &text))
                     }
                     Err(error) => Err(self.planning_failed(error)),
@@ -120,6 +109,29 @@ impl Activation {
             };
         }
         Ok(outcome)
+    }
+
+    /// The same for a statement of the body, whose plan may be `known`.
+    async fn static_outcome(
+        &mut self,
+        (query, limit): (QueryId, Option<i32>),
+        mut known: Option<Arc<Plan>>,
+        is_for_later: bool,
+    ) -> SqlResult<Outcome> {
+        let done = loop {
+            let done = match known.take().map_or_else(|| self.plan_of(query, limit), Ok) {
+                Ok(plan) => self.execute(&plan, None, is_for_later).await,
+                Err(error) => Err(self.planning_failed(error)),
+            };
+            if !self.has_caught_up().await {
+                break done;
+            }
+        };
+        match self.compiled.def.language {
+            Language::PlPgSql => done
+                .map_err(|error| in_statement(error, &self.compiled.program.queries[query].text)),
+            Language::Sql => done,
+        }
     }
 
     /// For an `EXECUTE`, the prepared statement with its arguments. Any other statement stays.
@@ -150,7 +162,7 @@ impl Activation {
             let domain = declared.transpose()?.and_then(|declared| declared.domain);
             let using = Using(values, &self.compiled.program);
             let query = parsed(&format!("SELECT ({sql}\n)"))?;
-            let plan = Plan::statement(query, &using, None, &*self.host)?;
+            let plan = Arc::new(Plan::statement(query, &using, None, &*self.host)?);
             let mut rows = self.execute(&plan, Some(values), false).await?;
             let value = rows.next().await?.and_then(|mut row| row.pop());
             let (Some(value), None) = (value, rows.next().await?) else {
@@ -182,7 +194,7 @@ impl Activation {
 
     /// Runs a statement to its end, and ignores its rows.
     pub async fn perform(&mut self, query: QueryId) -> SqlResult<()> {
-        let count = self.outcome(&Source::Static(query), None, false).await?.count().await?;
+        let count = self.static_outcome((query, None), None, false).await?.count().await?;
         self.set_count(count);
         Ok(())
     }
@@ -206,7 +218,12 @@ impl Activation {
             }
         };
         let outputs = plan.as_ref().map(|plan| self.outputs_of_call(plan)).transpose()?.flatten();
-        let mut outcome = self.outcome(source, limit, false).await?;
+        let mut outcome = match source {
+            Source::Static(query) => {
+                self.static_outcome((*query, limit), plan.clone(), false).await?
+            }
+            Source::Dynamic(..) => Box::pin(self.outcome(source, limit, false)).await?,
+        };
         let count = match (destination, outputs) {
             (_, Some(targets)) => {
                 return self.store_each(&targets, outcome.next().await?.unwrap_or_default()).await;
@@ -306,7 +323,7 @@ impl Activation {
     /// Executes a plan, whose inputs are the variables or else the values after `USING`.
     pub async fn execute(
         &mut self,
-        plan: &Plan,
+        plan: &Arc<Plan>,
         using: Option<&[Value]>,
         is_for_later: bool,
     ) -> SqlResult<Outcome> {
@@ -333,15 +350,45 @@ impl Activation {
         };
         let demands = &plan.demands;
         let values = using.unwrap_or(&self.values);
-        let params = plan
+        let params: Vec<_> = plan
             .inputs
             .iter()
             .map(|input| values[input.variable].datum(input.field))
             .collect::<SqlResult<_>>()?;
+        let txn = self.admitted(plan, using.is_none()).await?;
+        let catalog = Arc::clone(self.host.context().catalog);
+        let done = if demands.command.is_some() || demands.locks.is_some() {
+            self.with_restarts(plans, txn, params).await
+        } else if is_for_later {
+            self.attempt(plans, txn.view(), params, plan.calls.configures).await
+        } else if let Some(rows) = self.read_by_key(plans, &*txn, &params) {
+            Ok((None, Some(rows)))
+        } else {
+            self.attempt(plans, txn, params, plan.calls.configures).await
+        };
+        let (written, rows) = self.follow(plan.calls).await.and(done)?;
+        demands.check_undisturbed(
+            &catalog,
+            self.host.context().catalog,
+            self.host.commands_run(),
+        )?;
+        Ok(Outcome { written, columns, rows })
+    }
+
+    /// Takes the relations of a plan and checks its demands, unless it has passed in this call.
+    /// Returns the handle for its execution.
+    async fn admitted(&mut self, plan: &Arc<Plan>, may_recur: bool) -> SqlResult<Arc<dyn KvTxn>> {
+        if self.passed.iter().any(|known| Arc::ptr_eq(known, plan))
+            && self.host.has_newest_catalog()
+        {
+            return Ok(self.next_txn());
+        }
+        let demands = &plan.demands;
         let locks = || demands.locks.map(|strength| format!("SELECT {}", strength.clause()));
-        let effect = demands.command.map(String::from).or_else(locks);
-        if let Some(command) = effect.as_ref().filter(|_| self.nesting.is_read_only) {
-            return Err(not_volatile(command));
+        if self.nesting.is_read_only
+            && let Some(command) = demands.command.map(String::from).or_else(locks)
+        {
+            return Err(not_volatile(&command));
         }
         if !demands.relations.is_empty() {
             let outer = self.nesting.is_read_only.then_some(&*self.txn);
@@ -351,27 +398,22 @@ impl Activation {
             }
         }
         let txn = self.next_txn();
-        let catalog = Arc::clone(self.host.context().catalog);
         self.host.admit(demands, &*txn)?;
-        let done = match effect {
-            Some(_) => self.with_restarts(plans, txn, params).await,
-            None => {
-                self.attempt(
-                    plans,
-                    if is_for_later { txn.view() } else { txn },
-                    params,
-                    plan.calls.configures,
-                )
-                .await
-            }
-        };
-        let (written, rows) = self.follow(plan.calls).await.and(done)?;
-        demands.check_undisturbed(
-            &catalog,
-            self.host.context().catalog,
-            self.host.commands_run(),
-        )?;
-        Ok(Outcome { written, columns, rows })
+        if may_recur && self.passed.len() < PASSED_MAX {
+            self.passed.push(Arc::clone(plan));
+        }
+        Ok(txn)
+    }
+
+    /// Runs a query by key as a flat program, if nothing is in its way.
+    fn read_by_key(
+        &self,
+        plans: &Variants,
+        txn: &dyn KvTxn,
+        params: &[Datum<'static>],
+    ) -> Option<Rows> {
+        plans.first().reads_by_key().then_some(())?;
+        plans.read_by_key(params, Supervision::of(&*self.host), &txn).map(Rows::from)
     }
 
     /// If a row changes before the statement has locked it, only this statement is rolled back and
@@ -383,7 +425,7 @@ impl Activation {
         params: Vec<Datum<'static>>,
     ) -> Attempt {
         let mark = plans.first().planned().can_nest().then(|| txn.mark());
-        let undo = self.host.mark();
+        let undo = (!plans.first().needs_one_call()).then(|| self.host.mark());
         let commands = self.host.commands_run();
         let mut restarts = 0;
         let done = loop {
@@ -392,7 +434,7 @@ impl Activation {
                 done.is_err() && restarts < RESTARTS_MAX && self.host.commands_run() == commands;
             let Some(again) = may_restart.then(|| txn.restarted()).flatten() else { break done };
             mark.into_iter().for_each(|mark| txn.roll_back(mark));
-            undo();
+            undo.iter().for_each(|undo| undo());
             (txn, restarts) = (again, restarts + 1);
         };
         mark.into_iter().for_each(|mark| txn.release(mark));

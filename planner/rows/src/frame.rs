@@ -64,6 +64,8 @@ pub struct Frame {
     pub(crate) run: Option<Run>,
     /// Holds the keys and values that are locked and written.
     pub arena: Arena,
+    /// A scan has locked its row for a write, in the visit that read it.
+    pub(crate) is_row_locked: bool,
     /// Rows that tables and functions have produced in this execution.
     pub(crate) rows_read: u64,
     ticks: u64,

@@ -43,4 +43,4 @@ pub use host::{
     Engine, Firing, Nesting, Parallelism, Placement, Pushed, Reply, Returned, Run, SearchEffort,
     Session, Transition,
 };
-pub use ops::by_key::ReadKey;
+pub use ops::by_key::KeyReads;

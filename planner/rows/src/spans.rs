@@ -2,7 +2,6 @@
 
 use std::cmp::Ordering;
 
-use bytes::Bytes;
 use quorate_catalog::kv::Span;
 use quorate_txn::keys::prefix_end;
 use quorate_types::datetime::{DAY, SECOND};
@@ -12,6 +11,8 @@ use quorate_types::numeric::{DECIMAL_NAN, Numeric};
 use quorate_types::order::Comparator;
 use quorate_types::value::exact;
 use quorate_types::{PgType, zone};
+
+use crate::arena::Arena;
 
 /// All keys that start with `prefix`.
 pub fn whole_prefix(prefix: &[u8]) -> Span {
@@ -137,7 +138,12 @@ pub(crate) struct Edge<'v> {
 }
 
 /// Narrows a span to the keys whose column after `prefix` is within a bound.
-pub(crate) fn narrow(span: &mut Span, prefix: &[u8], ty: PgType, edge: &Edge<'_>) -> SqlResult<()> {
+pub(crate) fn narrow(
+    span: &mut Span,
+    (prefix, ty): (&[u8], PgType),
+    edge: &Edge<'_>,
+    arena: &mut Arena,
+) -> SqlResult<()> {
     let Edge { value, ty: from, is_lower, is_inclusive } = *edge;
     let widened;
     let (value, from, is_inclusive) = match Comparator::of(ty, from) {
@@ -158,10 +164,12 @@ pub(crate) fn narrow(span: &mut Span, prefix: &[u8], ty: PgType, edge: &Edge<'_>
             return Ok(());
         }
     };
-    let mut key = prefix.to_vec();
-    keyenc::encode(&fitted, ty, &mut key)?;
+    let key = arena.build(|key| {
+        key.extend_from_slice(prefix);
+        keyenc::encode(&fitted, ty, key)
+    })?;
     let includes_own = if order.is_eq() { is_inclusive } else { order.is_lt() == is_lower };
-    let edge = if includes_own == is_lower { Bytes::from(key) } else { prefix_end(&key) };
+    let edge = if includes_own == is_lower { key } else { arena.copy(&prefix_end(&key)) };
     match is_lower {
         true => span.start = edge.max(span.start.clone()),
         false => span.end = edge.min(span.end.clone()),

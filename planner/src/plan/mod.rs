@@ -11,6 +11,7 @@ pub mod home;
 mod prepare;
 pub mod reach;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 pub use prepare::{Planner, PlannerConfig, Settings};
@@ -21,7 +22,7 @@ use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_rows::explain::{Options, Report};
 use quorate_rows::plan::Variants;
 use quorate_rows::statistics::Basis;
-use quorate_rows::{Demands, KeyResult, ReadKey, Rows, Run, Supervision};
+use quorate_rows::{Demands, KeyReads, KeyResult, Rows, Run, Supervision};
 use quorate_syntax::fingerprint::Literal;
 use quorate_syntax::locking::LockStrength;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -167,21 +168,68 @@ impl Prepared {
             && self.demands.locks.is_none()
     }
 
-    /// Executes such a query without a transaction. `None` leaves it to [`Self::execute`], which
-    /// also reports any error.
+    /// Whether the statement writes or locks rows, and can change nothing in its session. Its
+    /// attempt then needs no preparations for a restart.
+    pub fn writes_flat(&self) -> bool {
+        self.plans.first().is_self_contained()
+            && (self.writes_by().is_some() || self.locks_rows().is_some())
+            && !self.has_to_stay()
+            && self.tag.is_none()
+    }
+
+    /// Whether the statement needs one call to the leader of its rows, so that it would gain
+    /// nothing by running there in a block.
+    pub fn needs_one_call(&self) -> bool {
+        self.plans.first().needs_one_call()
+    }
+
+    /// Executes a query by key as a flat program. `None` leaves it to [`Self::execute`], which also
+    /// reports any error.
     pub fn read_by_key(
         &self,
-        (params, lifted): (&[Datum<'static>], &[Literal]),
+        values: (&[Datum<'static>], &[Literal]),
         supervision: Supervision<'_>,
-        read: ReadKey<'_>,
+        reads: &dyn KeyReads,
     ) -> Option<KeyResult> {
-        let params = params.get(..self.param_types.len()).filter(|_| self.reads_by_key())?;
-        if self.lifted_types.is_empty() {
-            return self.plans.read_by_key(params, supervision, read);
+        self.reads_by_key().then_some(())?;
+        let params = self.with_lifted(values, (supervision.style, supervision.now_us)).ok()?;
+        self.plans.read_by_key(&params, supervision, reads)
+    }
+
+    /// Executes a statement that [writes flat](Self::writes_flat). The parameters of the context
+    /// are not used.
+    pub async fn write_flat(
+        &self,
+        context: ExecContext,
+        values: (&[Datum<'static>], &[Literal]),
+    ) -> SqlResult<Execution> {
+        let params =
+            self.with_lifted(values, (context.session.style, context.session.txn_time_us))?;
+        let run = context.into_run();
+        let plan = self.plans.for_values(&run, &params, false)?;
+        Ok(self.tagged(plan.execute(run, params.iter().cloned(), false).await?))
+    }
+
+    /// The client's parameters, followed by the literals that the plan takes as parameters.
+    fn with_lifted<'p>(
+        &self,
+        (params, lifted): (&'p [Datum<'static>], &[Literal]),
+        style: (FormatSettings, i64),
+    ) -> SqlResult<Cow<'p, [Datum<'static>]>> {
+        let declared = params.get(..self.param_types.len());
+        let mut params = Cow::Borrowed(declared.ok_or_else(|| self.too_few(params.len()))?);
+        if !self.lifted_types.is_empty() {
+            self.add_lifted(params.to_mut(), lifted, style)?;
         }
-        let mut params = params.to_vec();
-        self.add_lifted(&mut params, lifted, (supervision.style, supervision.now_us)).ok()?;
-        self.plans.read_by_key(&params, supervision, read)
+        Ok(params)
+    }
+
+    fn too_few(&self, given: usize) -> SqlError {
+        let message = format!(
+            "bind message supplies {given} parameters, but prepared statement requires {}",
+            self.param_types.len()
+        );
+        SqlError::new(SqlState::PROTOCOL_VIOLATION, message)
     }
 
     /// Appends the values of the literals that the plan takes as parameters.
@@ -210,11 +258,7 @@ impl Prepared {
         let declared = self.param_types.len();
         let is_generic = self.explain.is_some_and(|explain| explain.generic && !explain.analyze);
         if params.len() < declared && !is_generic {
-            let message = format!(
-                "bind message supplies {} parameters, but prepared statement requires {declared}",
-                params.len()
-            );
-            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
+            return Err(self.too_few(params.len()));
         }
         let key = params.pop_if(|_| self.current_of.is_some());
         params.truncate(declared);
@@ -226,7 +270,11 @@ impl Prepared {
             return Ok(Execution::Explained(Box::new(report)));
         }
         let plan = self.plans.for_values(&run, &params, false)?;
-        Ok(match plan.execute(run, params, false).await? {
+        Ok(self.tagged(plan.execute(run, params, false).await?))
+    }
+
+    fn tagged(&self, execution: quorate_rows::Execution) -> Execution {
+        match execution {
             quorate_rows::Execution::Rows(rows) if let Some(tag) = self.tag => Execution::Command {
                 tag: tag.to_owned(),
                 returning: self.columns.is_some().then_some(rows),
@@ -238,6 +286,6 @@ impl Prepared {
             quorate_rows::Execution::Command { command, count, returning } => {
                 Execution::Command { tag: format!("{} {count}", command.name()), returning }
             }
-        })
+        }
     }
 }

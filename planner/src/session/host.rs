@@ -433,6 +433,10 @@ impl Host for SessionValues {
         self.admission.as_ref().is_some_and(|admission| admission.needs_newer_catalog())
     }
 
+    fn has_newest_catalog(&self) -> bool {
+        self.admission.as_ref().is_some_and(|admission| admission.has_newest_catalog())
+    }
+
     fn refreshed(&self) -> Option<(Arc<dyn Host>, Arc<dyn KvTxn>)> {
         let Routines { link, generation, overrides: Overrides { role, settings }, .. } =
             self.hosting().0;

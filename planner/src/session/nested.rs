@@ -35,6 +35,11 @@ pub trait Admit: Debug + Send + Sync {
         false
     }
 
+    /// Whether no schema change has been seen since the catalog of these checks.
+    fn has_newest_catalog(&self) -> bool {
+        false
+    }
+
     /// An error without the row values that the role may not read.
     fn redact(&self, error: &SqlError) -> SqlError;
 

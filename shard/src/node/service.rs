@@ -187,7 +187,16 @@ impl NodeService for Node {
 
     fn read_now(&self, read: &KeyRead<'_>) -> Option<Option<Bytes>> {
         let _guard = self.admit_gateway()?;
-        self.ranges.read_now(read)
+        Some(self.ranges.read_now(read, None)?.0)
+    }
+
+    fn read_and_lock_now(
+        &self,
+        read: &KeyRead<'_>,
+        lock: &pb::LockRequest,
+    ) -> Option<(Option<Bytes>, Option<pb::LockResponse>)> {
+        let _guard = self.admit_gateway()?;
+        self.ranges.read_now(read, Some(lock))
     }
 
     fn answer_now(

@@ -18,6 +18,10 @@ pub const RETRY_NO_LEASE_MS: u32 = 50;
 pub const SCAN_BYTES_DEFAULT: u64 = 1 << 20;
 /// Bytes of the rows in one page of a scan at most.
 pub const SCAN_BYTES_MAX: u64 = 16 << 20;
+/// The keys and values of a page are cut from chunks of this size. A row keeps its chunk alive.
+pub const PAGE_CHUNK_BYTES: u64 = 16 << 10;
+/// The most rows of a chunk, if they are as large as its first.
+pub const PAGE_CHUNK_ROWS: u64 = 128;
 /// A read by keys takes so many rows before it knows their size.
 pub const FIRST_KEYS_READ: usize = 16;
 

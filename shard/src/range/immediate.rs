@@ -11,13 +11,23 @@ use super::replica::{Ranges, Replica};
 use super::requests::{Attempt, first_key};
 
 impl Ranges {
-    /// The value of a key, if its current version is visible and nothing is in the way.
-    pub(crate) fn read_now(&self, read: &KeyRead<'_>) -> Option<Option<Bytes>> {
+    /// The value of a key, if its current version is visible and nothing is in the way. If it has
+    /// a row, also the answer to the first attempt at a request for its lock.
+    pub(crate) fn read_now(
+        &self,
+        read: &KeyRead<'_>,
+        lock: Option<&pb::LockRequest>,
+    ) -> Option<(Option<Bytes>, Option<pb::LockResponse>)> {
         let replica = self.replica(RangeId(read.range.range_id))?;
         let value = replica.read_current(read)?;
         RangeMetrics::inc(&self.metrics.reads);
         self.note_local_use(&replica, || Some(read.key.clone()));
-        Some(value)
+        let attempt =
+            value.as_ref().and(lock).and_then(|lock| replica.try_lock(read.range.epoch, lock));
+        match attempt {
+            Some(Attempt::Done(Answer::Lock(locked))) => Some((value, Some(locked))),
+            _ => Some((value, None)),
+        }
     }
 
     /// The answer to a read, a scan, a lock request or a draw, if its first attempt succeeds.

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{KeyRead, Timestamp, TxnId, pb};
@@ -23,8 +23,8 @@ use quorate_txn::leader::{DecidedLock, LeaderState, ReadSet, ReadStart, Window, 
 
 use super::ScanRun;
 use super::config::{
-    FIRST_KEYS_READ, HISTORY_BYTES_MAX, PROGRAM_BYTES_MAX, PROGRAM_ROWS_MAX, SCAN_BYTES_DEFAULT,
-    SCAN_BYTES_MAX,
+    FIRST_KEYS_READ, HISTORY_BYTES_MAX, PAGE_CHUNK_BYTES, PAGE_CHUNK_ROWS, PROGRAM_BYTES_MAX,
+    PROGRAM_ROWS_MAX, SCAN_BYTES_DEFAULT, SCAN_BYTES_MAX,
 };
 use super::errors::{self, Outcome};
 use super::metrics::RangeMetrics;
@@ -421,6 +421,7 @@ impl Replica {
         begun: &Begun,
     ) -> Result<pb::ScanResponse, pb::RangeError> {
         let mut all = pb::ScanResponse { done: true, only_changes: true, ..Default::default() };
+        let one = pb::ScanRequest { rows_max: 1, ..request.clone() };
         let mut bytes = 0;
         for key in keys {
             if bytes >= limits(request).bytes {
@@ -428,7 +429,7 @@ impl Replica {
                 break;
             }
             let span = KeySpan::key(&key);
-            match self.page(request, &span, begun, Timestamp::ZERO, None)?.0.rows.pop() {
+            match self.page(&one, &span, begun, Timestamp::ZERO, None)?.0.rows.pop() {
                 Some(row) => {
                     bytes += row.value.len() as u64;
                     all.rows.push(row);
@@ -565,13 +566,11 @@ impl Replica {
             after,
             limits: limits(request),
         };
+        let mut chunk = BytesMut::new();
         let ended = mvcc::scan(&*snapshot, &scan, &mut |key, value| {
             page.rows_read += 1;
             let Some(run) = &mut run else {
-                page.rows.push(pb::KeyValue {
-                    key: Bytes::copy_from_slice(key),
-                    value: Bytes::copy_from_slice(value),
-                });
+                append_row(&mut page.rows, &mut chunk, (key, value), scan.limits);
                 return true;
             };
             match run.row(key, value) {
@@ -657,6 +656,28 @@ impl Replica {
         RangeMetrics::inc(&self.node.metrics.hints);
         Ok(Answer::Hint(pb::HintResponse {}))
     }
+}
+
+/// Copies a row into the chunk that is being filled, so that it needs no allocation of its own.
+fn append_row(
+    rows: &mut Vec<pb::KeyValue>,
+    chunk: &mut BytesMut,
+    (key, value): (&[u8], &[u8]),
+    limits: ScanLimits,
+) {
+    let bytes = key.len() + value.len();
+    if chunk.capacity() < bytes {
+        let rows_max = if limits.rows == 0 { u64::MAX } else { limits.rows };
+        let fitting = PAGE_CHUNK_BYTES.min(limits.bytes) / bytes as u64;
+        let count = fitting.min(rows_max).clamp(1, PAGE_CHUNK_ROWS) as usize;
+        *chunk = BytesMut::with_capacity(count * bytes);
+        rows.reserve(count);
+    }
+    let mut copy = |piece: &[u8]| {
+        chunk.extend_from_slice(piece);
+        chunk.split().freeze()
+    };
+    rows.push(pb::KeyValue { key: copy(key), value: copy(value) });
 }
 
 fn read_value(value: Option<Bytes>, changed: bool) -> pb::ReadValue {

@@ -20,9 +20,15 @@ const FEATURES: &str = "SELECT pg_advisory_lock(1); SET application_name = 'coun
     CREATE SCHEMA tenant; SET search_path = tenant, public;
     CREATE ROLE clerk; GRANT ALL ON stock TO clerk; SET ROLE clerk";
 
+/// Reads of 100 rows. The first has another span each time, so that the cache never gets it.
+const NEW_SPAN: &str = "SELECT * FROM accounts WHERE id BETWEEN -1000 * $1 AND 100";
+const SAME_SPAN: &str = "SELECT * FROM accounts WHERE id BETWEEN $1 % 2 + 150 AND $1 % 2 + 249";
+
 /// The statements of each workload, which take a key, and their budget.
-const BUDGETS: [(&[&str], Counts); 4] = [
+const BUDGETS: [(&[&str], Counts); 6] = [
     (&["SELECT n FROM stock WHERE id = $1"], [3, 0, 1, 0]),
+    (&[NEW_SPAN], [15, 0, 1, 0]),
+    (&[SAME_SPAN], [10, 0, 0, 0]),
     (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [72, 1, 1, 0]),
     (&["INSERT INTO orders VALUES ($1, 0)"], [69, 1, 2, 0]),
     (
@@ -37,14 +43,35 @@ const BUDGETS: [(&[&str], Counts); 4] = [
     ),
 ];
 
+/// The same for a further statement of a block, which runs flat (rule R12).
+const BUDGETS_IN_BLOCKS: [(&str, Counts); 5] = [
+    ("SELECT n FROM stock WHERE id = $1", [3, 0, 1, 0]),
+    (SAME_SPAN, [11, 0, 0, 0]),
+    ("UPDATE stock SET n = n + 1 WHERE id = $1", [6, 0, 1, 0]),
+    ("INSERT INTO orders VALUES ($1 + 1000, 0)", [12, 0, 1, 0]),
+    ("SELECT restock($1)", [175, 0, 1, 0]),
+];
+/// Reads and updates a row ten times.
+const ROUTINE: &str = "CREATE FUNCTION restock(item int) RETURNS void LANGUAGE plpgsql AS $$
+    DECLARE found_n bigint;
+    BEGIN
+        FOR line IN 1..10 LOOP
+            SELECT n INTO found_n FROM stock WHERE id = item;
+            UPDATE stock SET n = found_n + 1 WHERE id = item;
+        END LOOP;
+    END $$";
+
 async fn totals(cluster: &Cluster, leader: usize) -> Counts {
     let mut totals = [0; 4];
-    for (total, (node, name)) in totals.iter_mut().zip([
+    let metrics = [
         (leader, "quorate_session_allocations_total"),
         (leader, "quorate_rpc_calls_total"),
         (leader, "quorate_shard_engine_reads_all_total"),
         ((leader + 1) % 3, "quorate_shard_engine_reads_all_total"),
-    ]) {
+    ];
+    // A session adds its allocations only when it yields, which may be after its answer has
+    // arrived. So they are read last.
+    for (total, (node, name)) in totals.iter_mut().zip(metrics).rev() {
         *total = crate::metrics::value_of(cluster, node, name).await;
     }
     totals
@@ -85,6 +112,10 @@ async fn short_transactions_keep_their_budgets() {
         "CREATE TABLE stock (id int PRIMARY KEY, n int)",
         "CREATE TABLE orders (id int PRIMARY KEY, n int)",
         "INSERT INTO stock SELECT g, 0 FROM generate_series(1, 200) g",
+        "CREATE TABLE accounts (id int PRIMARY KEY, n int, filler text)",
+        "INSERT INTO accounts SELECT g, 0, repeat('x', 84) FROM generate_series(1, 300) g",
+        "ANALYZE accounts",
+        ROUTINE,
     ] {
         client.batch_execute(text).await.expect(text);
     }
@@ -95,7 +126,21 @@ async fn short_transactions_keep_their_budgets() {
             beyond.push((texts, counts, budget));
         }
     }
+    for (text, budget) in &BUDGETS_IN_BLOCKS {
+        let texts = std::slice::from_ref(text);
+        client.batch_execute("BEGIN").await.expect("it begins");
+        let counts = measure((&cluster, leader), &client, texts).await;
+        client.batch_execute("ROLLBACK").await.expect("it ends");
+        if counts.iter().zip(budget).any(|(count, most)| count > most) {
+            beyond.push((texts, counts, *budget));
+        }
+    }
     assert_eq!(beyond, []);
+
+    // A row is read and locked in one visit.
+    let update = "EXPLAIN ANALYZE UPDATE stock SET n = 0 WHERE id = 150";
+    let explained = format!("BEGIN; {update}; ROLLBACK");
+    crate::groups::wait_for_plan(&client, &explained, &["ranges=1, rpc_rounds=1,"]).await;
     delivering_an_order_reads_no_row_from_rocksdb((&cluster, leader), &client).await;
 
     // A read by key begins no transaction (rule R11).

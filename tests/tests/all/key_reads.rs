@@ -80,7 +80,7 @@ const SETTINGS: [&str; 7] = [
 ];
 
 /// The bytes of a value of any type.
-struct Raw(Vec<u8>);
+pub struct Raw(pub Vec<u8>);
 
 impl FromSql<'_> for Raw {
     fn from_sql(_: &Type, raw: &[u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {
@@ -93,10 +93,14 @@ impl FromSql<'_> for Raw {
 }
 
 /// The values of a result, or its SQLSTATE.
-type Outcome = Result<Vec<Vec<Option<Vec<u8>>>>, String>;
+pub type Outcome = Result<Vec<Vec<Option<Vec<u8>>>>, String>;
 
 /// Runs a query as a prepared statement, or else as a text.
-async fn outcome(client: &Client, query: (&str, Option<&Statement>), key: Option<i32>) -> Outcome {
+pub async fn outcome(
+    client: &Client,
+    query: (&str, Option<&Statement>),
+    key: Option<i32>,
+) -> Outcome {
     if let Some(prepared) = query.1 {
         let rows = client.query(prepared, &[&key]).await.map_err(|error| sqlstate(&error))?;
         let values = |row: &tokio_postgres::Row| {
@@ -115,7 +119,7 @@ async fn outcome(client: &Client, query: (&str, Option<&Statement>), key: Option
     Ok(answer.iter().map(values).collect())
 }
 
-async fn one_node() -> (Cluster, Client, Client) {
+pub async fn one_node() -> (Cluster, Client, Client) {
     let args = ["--replicas", "1", "--http-addr", "127.0.0.1:0"].map(String::from).into();
     let cluster = Cluster::start(Options { args, ..Options::replicated(1, 1) }.steady()).await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
@@ -123,7 +127,7 @@ async fn one_node() -> (Cluster, Client, Client) {
     (cluster, client, other)
 }
 
-async fn key_reads(cluster: &Cluster) -> u64 {
+pub async fn key_reads(cluster: &Cluster) -> u64 {
     crate::metrics::value_of(cluster, 0, "quorate_key_reads_total").await
 }
 

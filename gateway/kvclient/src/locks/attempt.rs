@@ -1,8 +1,8 @@
 //! Asks for locks once, without waiting. An attempt may run beside other requests of its owner.
 
 use bytes::Bytes;
-use quorate_catalog::kv::LockWait;
-use quorate_proto::pb::range_response;
+use quorate_catalog::kv::{LockStrength, LockWait};
+use quorate_proto::pb::{self, range_response};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::{Locked, Locks, ROWS_LOCKED_MAX, Wanted};
@@ -57,6 +57,39 @@ impl Locks {
     pub(crate) fn is_escalated(&self) -> bool {
         let state = self.owner.state.lock();
         state.held.len() >= ROWS_LOCKED_MAX || !state.spans.is_empty()
+    }
+
+    /// The request of an attempt at a range that this node leads. The caller passes it to the range
+    /// and then to [`Self::end_attempt`], without waiting in between.
+    pub(crate) fn begin_attempt(&self, keys: &[Bytes], wanted: &Wanted) -> Option<pb::LockRequest> {
+        if self.is_borrowed() || self.is_escalated() || !keys.iter().all(|key| self.may_try(key)) {
+            return None;
+        }
+        let mut keys = keys.to_vec();
+        keys.sort_unstable();
+        self.kv.watch_locks(&self.owner);
+        let wait = i32::from(pb::LockWait::SkipLocked);
+        Some(pb::LockRequest { wait, ..self.request(keys, wanted, self.next_sequence()) })
+    }
+
+    /// Keeps the locks of such an attempt if it has got them all, no key has changed, and the
+    /// caller then `accepts` them. Returns [`Locked::has_queued`] then, and else releases them.
+    pub(crate) fn end_attempt(
+        &self,
+        (mut keys, strength): (Vec<Bytes>, LockStrength),
+        response: Option<pb::LockResponse>,
+        accepts: impl FnOnce() -> bool,
+    ) -> Option<bool> {
+        if let Some(pb::LockResponse { skipped, unneeded, newest, has_queued, .. }) = response {
+            if skipped.is_empty() && unneeded.is_empty() && newest == 0 && accepts() {
+                let mut state = self.owner.state.lock();
+                keys.into_iter().for_each(|key| state.hold(key, strength));
+                return Some(has_queued);
+            }
+            keys.retain(|key| !skipped.contains(key) && !unneeded.contains(key));
+        }
+        self.give_up(keys);
+        None
     }
 
     /// Locks all keys of some disjoint sets, or none, with one call to each node.

@@ -366,6 +366,17 @@ impl KvTxn for Txn {
         }
     }
 
+    fn try_get_locked(&self, key: &Bytes, how: RowLock) -> Option<Option<Bytes>> {
+        self.read_and_lock_locally(key, how)
+    }
+
+    fn try_scan(&self, req: &ScanRequest) -> Option<ScanPage> {
+        if req.span.is_empty() {
+            return Some(ScanPage::default());
+        }
+        self.scan_copy(req).ok()?.or_else(|| self.scan_locally(req))
+    }
+
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError> {
         if req.span.is_empty() {
             return Ok(ScanPage::default());
@@ -551,7 +562,7 @@ impl KvTxn for Txn {
             state.charge(0)?;
         }
         if how.for_write {
-            self.state.lock().grants.iter().for_each(|grants| grants.note_write(self.kv.clock()));
+            self.note_write();
         } else if !is_reference {
             self.note_grant();
         }

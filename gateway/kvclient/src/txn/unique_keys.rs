@@ -134,6 +134,9 @@ impl Txn {
         keys: Vec<Bytes>,
         addition: Addition,
     ) -> SqlResult<Vec<Option<Bytes>>> {
+        if addition == Addition::Insert && self.claim_locally(&keys).is_some() {
+            return Ok(vec![None; keys.len()]);
+        }
         self.snapshot.may_be_read().await?;
         let (stored, read_at) = (self.unwritten(&keys)?, self.read_ts());
         let how = RowLock::of_write(LockStrength::Update);

@@ -1,7 +1,5 @@
 //! Checks the writes of statements, and adds them to the buffer.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use quorate_catalog::kv::WriteOp;
 use quorate_proto::Timestamp;
@@ -78,8 +76,8 @@ impl Txn {
     }
 
     fn note_writer(&self, state: &mut Own) {
-        if state.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
-            state.writer = Some(self.current.clone());
+        if state.writer.as_ref().is_none_or(|before| !before.is_same(&self.current.info)) {
+            state.writer = Some(self.current.info.clone());
         }
     }
 

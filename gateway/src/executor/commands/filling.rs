@@ -84,7 +84,7 @@ impl Executor {
             self.plan_to_run(&query).await?
         };
 
-        let Outcome::Rows(mut rows) = self.execute(&query, &plan, Params::new(), true).await?
+        let Outcome::Rows(mut rows) = self.execute(&query, &plan, Params::default(), true).await?
         else {
             return Err(SqlError::syntax("a query is expected"));
         };

@@ -81,6 +81,6 @@ impl Executor {
             *tag = "";
         }
         let plan = Box::pin(self.plan_to_run(&statement)).await?;
-        Box::pin(self.execute(&statement, &plan, Params::new(), false)).await.map(drop)
+        Box::pin(self.execute(&statement, &plan, Params::default(), false)).await.map(drop)
     }
 }

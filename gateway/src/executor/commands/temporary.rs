@@ -117,7 +117,7 @@ impl Executor {
                     let delete = format!("DELETE FROM ONLY {}", name.sql_with_schema());
                     let statement = parse(&delete)?.swap_remove(0);
                     let plan = Box::pin(self.plan_to_run(&statement)).await?;
-                    Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;
+                    Box::pin(self.execute(&statement, &plan, Params::default(), false)).await?;
                 }
             }
         }

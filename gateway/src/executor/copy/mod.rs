@@ -73,7 +73,7 @@ impl Executor {
             return Err(SqlError::unsupported("COPY of a statement that writes"));
         }
         self.situation.is_streamed = true;
-        match self.execute(&query, &plan, Params::new(), false).await? {
+        match self.execute(&query, &plan, Params::default(), false).await? {
             Outcome::Rows(rows) => Ok(Copying::Out(Box::new(rows), Box::new(copy.options.clone()))),
             _ => Err(SqlError::unsupported("COPY of another statement than a query")),
         }

@@ -237,7 +237,7 @@ impl Executor {
             return Err(messages::error_of(error)?);
         }
         let values = |row: pb::SqlRow| row.values.into_iter().map(messages::datum_of).collect();
-        let rows = response.rows.into_iter().map(values).collect::<Result<Vec<Params>, _>>()?;
+        let rows = response.rows.into_iter().map(values).collect::<Result<Vec<Vec<_>>, _>>()?;
         let rows = plan.columns.clone().map(|columns| RowSource::of_rows(columns, rows));
         Ok(match (response.tag, rows) {
             (None, Some(rows)) => Outcome::Rows(rows),

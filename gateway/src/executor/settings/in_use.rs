@@ -73,6 +73,12 @@ impl InUse {
         }
     }
 
+    /// Whether the view has these settings, and no changes.
+    pub fn shows(&self, settings: &SessionSettings) -> bool {
+        let state = self.0.lock();
+        state.changes.is_empty() && state.settings.is_same(settings)
+    }
+
     /// Prepares the view for another statement.
     pub fn renew(&self, settings: &SessionSettings, privileges: Privileges) {
         let mut state = self.0.lock();

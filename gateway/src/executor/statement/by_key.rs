@@ -1,4 +1,5 @@
-//! Runs a lone query for the row of one primary key without a transaction (rule R11).
+//! Runs a lone query for one primary key, or a short span of them, without a transaction (rule
+//! R11).
 //!
 //! # Invariants
 //! * A query that gives up has had no effect. It then runs like any other, and reports its errors
@@ -9,15 +10,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_planner::catalog::TableDef;
+use quorate_kvclient::table_locks::TableLock;
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::keyenc::Datum;
+use quorate_planner::kv::{ScanPage, ScanRequest};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::OutColumn;
-use quorate_planner::rows::{KeyResult, Supervision};
+use quorate_planner::rows::{KeyReads, KeyResult, Supervision};
 use quorate_planner::watchdog::Interrupt;
 
 use super::prepared::PreparedStatement;
-use super::run::same_shape;
+use crate::Gateway;
 use crate::executor::Executor;
 use crate::executor::settings::Logged;
 
@@ -38,9 +41,25 @@ impl PreparedStatement {
     }
 }
 
-/// Whether a table needs no check but its lock. A reference table is read from its copy.
-fn is_ordinary(table: &Arc<TableDef>) -> bool {
-    table.check_usable().is_ok() && table.partitioning.is_none() && table.reference.is_none()
+/// The reads of such a query, which count if its catalog is still the newest afterwards.
+struct Alone<'a> {
+    gateway: &'a Gateway,
+    relations: &'a [TableLock],
+    catalog: &'a Arc<CatalogSnapshot>,
+}
+
+impl KeyReads for Alone<'_> {
+    fn read(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {
+        let [key] = keys else { return false };
+        let Some(value) = self.gateway.kv().read_alone(key, self.relations) else { return false };
+        values.push(value);
+        self.gateway.catalog().is_valid(self.catalog)
+    }
+
+    fn first_page(&self, scan: &ScanRequest) -> Option<ScanPage> {
+        let page = self.gateway.kv().scan_alone(scan, self.relations)?;
+        self.gateway.catalog().is_valid(self.catalog).then_some(page)
+    }
 }
 
 impl Executor {
@@ -51,12 +70,8 @@ impl Executor {
         params: &[Datum<'static>],
     ) -> Option<KeyQuery> {
         let statement = &prepared.statement;
-        let settings = self.settings.cached();
-        let is_unusual = settings.rehearses_forwarding
-            || settings.rehearses_restarts
-            || settings.restricts_views
-            || settings.logged == Logged::All;
-        if is_unusual || !self.txn.is_idle() || self.guest.is_some() || !self.releases.is_empty() {
+        let is_logged = self.settings.cached().logged == Logged::All;
+        if is_logged || !self.txn.is_idle() || self.guest.is_some() || !self.releases.is_empty() {
             return None;
         }
         // All that follows uses this catalog, if it is still the newest after the read.
@@ -65,35 +80,29 @@ impl Executor {
         (!self.has_lost_temporary() && !self.advisory.is_in_doubt()).then_some(())?;
         self.adopt_namesake();
         self.update_plan_settings(statement);
-        let privileges = self.privileges();
-        let catalog = &privileges.catalog;
-        let plan = self.planner().last_plan(prepared, catalog)?;
+        let catalog = self.txn.catalog();
+        let plan = self.passed_plan(prepared, &catalog)?;
         let relations = &plan.demands.relations;
-        let may_run = same_shape(prepared.plan.as_ref()?, &plan)
-            && prepared.has_fields_of(&plan)
-            && relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id)).all(is_ordinary)
-            && self.temporary.session.check(&privileges, &plan.demands).is_ok()
-            && privileges.check_demands(&plan.demands).is_ok();
-        may_run.then_some(())?;
+        // A reference table is read from its copy.
+        let mut tables = relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id));
+        tables.all(|table| table.reference.is_none()).then_some(())?;
 
-        let kv = self.gateway.kv();
-        let store = self.gateway.catalog();
         let began = self.recorder.now();
-        let now_us = kv.clock().physical().to_micros();
+        let now_us = self.gateway.kv().clock().physical().to_micros();
         self.client.activity.set_active(&statement.text, now_us);
-        let read = |key: &Bytes| kv.read_alone(key, relations).filter(|_| store.is_valid(&newest));
+        let reads = Alone { gateway: &self.gateway, relations, catalog: &newest };
         let interrupt: Arc<dyn Interrupt> = self.client.interrupts.clone();
         let supervision =
             Supervision { interrupt: Some(&interrupt), style: self.settings.style(), now_us };
-        let result = plan.read_by_key((params, &statement.lifted), supervision, &read)?;
+        let result = plan.read_by_key((params, &statement.lifted), supervision, &reads)?;
         Some(KeyQuery { columns: plan.columns.clone()?, result, began })
     }
 
-    /// Records a query by key whose result is in the output.
-    pub(crate) fn key_query_ended(&mut self, statement: &Statement, query: &KeyQuery) {
+    /// Records a query by key whose rows are in the output.
+    pub(crate) fn key_query_ended(&mut self, statement: &Statement, query: &KeyQuery, rows: usize) {
         query.result.count();
         self.gateway.metrics.key_reads.fetch_add(1, Ordering::Relaxed);
-        let done = (usize::from(query.result.row().is_some()), query.result.keys());
+        let done = (rows, query.result.read());
         self.recorder.key_query((&self.client, &self.settings), (query.began, statement), done);
     }
 }

@@ -71,23 +71,20 @@ impl StatementPlanner<'_> {
     }
 
     /// The statement's last plan, if it was made for this catalog and the present settings.
-    pub(crate) fn last_plan(
+    fn last_plan(
         &self,
         prepared: &PreparedStatement,
         current: &Arc<CatalogSnapshot>,
     ) -> Option<Arc<Prepared>> {
         let latest = prepared.latest.lock();
-        let Planned { plan, catalog, settings, .. } = latest.as_ref()?;
-        (catalog.as_ptr() == Arc::as_ptr(current)
-            && *settings == *self.options
-            && plan.is_current())
-        .then(|| plan.clone())
+        let planned = latest.as_ref()?;
+        planned.holds(current, self.options).then(|| planned.plan.clone())
     }
 
     pub(crate) fn planned(&self, plan: &Arc<Prepared>, catalog: &Arc<CatalogSnapshot>) -> Planned {
         let catalog = Arc::downgrade(catalog);
         let settings = self.options.clone();
-        Planned { plan: plan.clone(), catalog, settings, is_retyped: false }
+        Planned { plan: plan.clone(), catalog, settings, is_retyped: false, has_passed: false }
     }
 
     /// Resolves the names in a command. An unknown schema may be new, so the catalog is then

@@ -12,6 +12,7 @@ use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::tables::bind::{OpenDefault, open_defaults, with_values};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::cast::{Context, allowed};
+use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{Statement, StatementKind, parse};
 use quorate_planner::plan::Prepared;
 use quorate_planner::rows::Placement;
@@ -349,7 +350,7 @@ impl Executor {
         args: &[String],
     ) -> Result<Params, SqlError> {
         if args.is_empty() {
-            return Ok(Params::new());
+            return Ok(Params::default());
         }
         self.txn.use_newest_catalog();
         let catalog = self.txn.catalog();
@@ -384,7 +385,7 @@ impl Executor {
             let ty = user_type.cloned().unwrap_or_else(|| to.without_modifier().to_string());
             casts.push(format!("CAST({arg} AS {ty})"));
         }
-        self.computed(&casts).await
+        self.computed(&casts).await.map(Params::from)
     }
 
     /// Evaluates the defaults that new columns get in existing rows, and adds them to the change.
@@ -400,14 +401,14 @@ impl Executor {
     }
 
     /// Evaluates expressions without columns.
-    async fn computed(&mut self, expressions: &[String]) -> Result<Params, SqlError> {
+    async fn computed(&mut self, expressions: &[String]) -> Result<Vec<Datum<'static>>, SqlError> {
         let select = format!("SELECT {}", expressions.join(", "));
         let computed = self.prepare(one(&select)?, &[]).await?;
         if matches!(self.txn.state, State::Idle) {
             self.begin_implicit();
         }
         let plan = self.plan_to_run(&computed.statement).await?;
-        let outcome = self.execute(&computed.statement, &plan, Params::new(), false).await?;
+        let outcome = self.execute(&computed.statement, &plan, Params::default(), false).await?;
         let Outcome::Rows(mut rows) = outcome else {
             return Err(SqlError::internal("a SELECT gives rows"));
         };

@@ -22,6 +22,17 @@ pub(crate) struct Planned {
     pub(crate) settings: Settings,
     /// The parameters have their described types, although the text alone now implies others.
     pub(crate) is_retyped: bool,
+    /// The plan has passed the checks that depend only on this catalog and these settings.
+    pub(crate) has_passed: bool,
+}
+
+impl Planned {
+    /// Whether the plan is the one for a catalog and some settings.
+    pub(crate) fn holds(&self, catalog: &Arc<CatalogSnapshot>, settings: &Settings) -> bool {
+        self.catalog.as_ptr() == Arc::as_ptr(catalog)
+            && self.settings == *settings
+            && self.plan.is_current()
+    }
 }
 
 /// What a command with names was prepared from. It is prepared again if the catalog, the search

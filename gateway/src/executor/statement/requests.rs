@@ -302,7 +302,7 @@ impl Executor {
     ) -> Result<Response, SqlError> {
         let prepared = self.prepare(statement, &[]).await?;
         let situation = Situation { in_list: true, is_text: true, ..situation };
-        let (tag, rows) = match self.run(&prepared, Vec::new(), situation).await? {
+        let (tag, rows) = match self.run(&prepared, Default::default(), situation).await? {
             Outcome::Rows(rows) => (String::new(), Some(rows)),
             Outcome::Command { tag, rows } => (tag, rows),
             Outcome::Empty | Outcome::Copy(_) => return Ok(Response::default()),

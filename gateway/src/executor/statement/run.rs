@@ -105,7 +105,10 @@ impl Executor {
             Some(args) => Box::pin(self.argument_values(prepared, args)).await?,
             None => params,
         };
-        let plan = self.current_plan_to_run(prepared, described).await?;
+        let (plan, has_passed) = match self.enter_passed_plan(prepared) {
+            Some(plan) => (plan, true),
+            None => (self.current_plan_to_run(prepared, described).await?, false),
+        };
         if situation.is_tentative && plan.short_write(self.txn.running()?.catalog()).is_none() {
             return Err(SqlError::internal("a new plan has to run by itself"));
         }
@@ -113,12 +116,13 @@ impl Executor {
         if let Some((cursor, table)) = &plan.current_of {
             let (key, scan) = self.cursors.current(cursor, table)?;
             scan.check_policies(table, self.privileges().role, self.txn.running()?)?;
-            params.push(Box::pin(scan.find(key, self.txn.running()?)).await?);
+            let key = Box::pin(scan.find(key, self.txn.running()?)).await?;
+            params = params.iter().cloned().chain([key]).collect();
         }
         if plan.shows_statistics {
             Box::pin(self.gateway.analyzer.load()).await;
         }
-        self.execute_here_or_at_leader(prepared, &plan, params).await
+        self.execute_here_or_at_leader(prepared, (&plan, has_passed), params).await
     }
 
     /// Runs a command. If it cannot share a transaction with the schema changes that lead its
@@ -144,12 +148,15 @@ impl Executor {
     async fn execute_here_or_at_leader(
         &mut self,
         prepared: &PreparedStatement,
-        plan: &Arc<Prepared>,
+        (plan, has_passed): (&Arc<Prepared>, bool),
         params: Params,
     ) -> Result<Outcome, SqlError> {
         let (statement, situation) = (&prepared.statement, self.situation);
-        let destination = self.destination_in_block(prepared, plan, &params);
-        let is_lone_read = self.begin_execution(statement, plan).await?;
+        let destination = match has_passed && plan.needs_one_call() {
+            true => None,
+            false => self.destination_in_block(prepared, plan, &params),
+        };
+        let is_lone_read = self.begin_execution(statement, plan, has_passed).await?;
         if let Some(destination) = destination
             && let Some(outcome) =
                 Box::pin(self.forward_in_block(prepared, &params, destination)).await?
@@ -157,6 +164,11 @@ impl Executor {
             return Ok(outcome);
         }
         let portions = situation.in_portions && plan.writes_by().is_none();
+        if has_passed
+            && let Some(outcome) = self.attempt_flat((statement, plan), &params, portions).await?
+        {
+            return Ok(outcome);
+        }
         match self.make_attempts(statement, plan, params, portions, is_lone_read).await? {
             Outcome::Command { tag, rows: Some(rows) }
                 if situation.is_last && plan.analyzes_write() =>
@@ -274,19 +286,23 @@ impl Executor {
         params: Params,
         portions: bool,
     ) -> Result<Outcome, SqlError> {
-        let is_lone_read = self.begin_execution(statement, plan).await?;
+        let is_lone_read = self.begin_execution(statement, plan, false).await?;
         self.make_attempts(statement, plan, params, portions, is_lone_read).await
     }
 
-    /// Admits a statement and starts it. Returns whether it is a lone read in its first attempt.
+    /// Admits a statement unless it `has_passed`, and starts it. Returns whether it is a lone read
+    /// in its first attempt.
     async fn begin_execution(
         &mut self,
         statement: &Statement,
         plan: &Prepared,
+        has_passed: bool,
     ) -> Result<bool, SqlError> {
-        self.read_past_catalog().await;
+        if !has_passed {
+            self.read_past_catalog().await;
+            self.admission().admit(&plan.demands, &*self.txn.running()?.txn)?;
+        }
         let txn = &self.txn.running()?.txn;
-        self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());
         if self.txn.needs_certain_snapshot(&self.settings, self.situation.is_streamed) {
             Box::pin(txn.prepare_certain_snapshot()).await?;
@@ -324,7 +340,7 @@ impl Executor {
             let mut serving = plan.can_nest().then(Box::<Serving>::default);
             let values = self.values_for(plan, serving.as_deref())?;
             let context = self.context(values, portions)?;
-            let context = ExecContext { params: params.clone(), ..context };
+            let context = ExecContext { params: params.to_vec(), ..context };
             let outcome = match &mut serving {
                 Some(serving) => {
                     let run = attempt(plan, context, statement, looks_ahead);
@@ -421,7 +437,7 @@ impl Executor {
         self.session_values(Some(self.nested_admission()), serving).map(Arc::new)
     }
 
-    fn context(
+    pub(super) fn context(
         &self,
         session: Arc<SessionValues>,
         portions: bool,
@@ -430,7 +446,7 @@ impl Executor {
         // The statement must not see writes made between its portions.
         let txn = if portions { open.txn.view() } else { open.txn.clone() };
         let (catalog, nesting) = (open.catalog().clone(), self.nesting);
-        Ok(ExecContext { txn, params: Params::new(), session, catalog, nesting })
+        Ok(ExecContext { txn, params: Vec::new(), session, catalog, nesting })
     }
 
     pub(super) fn session_values(
@@ -544,8 +560,18 @@ async fn attempt(
     statement: &Statement,
     looks_ahead: bool,
 ) -> Result<Outcome, SqlError> {
+    let execution = plan.execute(context, &statement.lifted).await?;
+    outcome_of(plan, execution, looks_ahead).await
+}
+
+/// The end of such an attempt.
+pub(super) async fn outcome_of(
+    plan: &Prepared,
+    execution: Execution,
+    looks_ahead: bool,
+) -> Result<Outcome, SqlError> {
     let columns = plan.columns.clone().unwrap_or_default();
-    Ok(match plan.execute(context, &statement.lifted).await? {
+    Ok(match execution {
         Execution::Rows(stream)
             if plan.asks_for_advisory_locks() || plan.locks_rows().is_some() =>
         {

@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlResult;
 use quorate_planner::session::SessionValues;
 use quorate_planner::session::context::RunContext;
 
-use crate::executor::Executor;
 use crate::executor::settings::in_use::InUse;
+use crate::executor::{Executor, SessionSettings};
 
 /// The values of the last such statement, and its view of the settings.
 pub(crate) struct Surroundings {
@@ -17,6 +18,9 @@ pub(crate) struct Surroundings {
     in_use: Arc<InUse>,
     /// The values' access to sequences refuses to change them.
     is_read_only: bool,
+    /// The settings and the login from which the roles in the values follow, with their catalog.
+    settings: SessionSettings,
+    login: (Option<ObjectId>, bool),
 }
 
 fn is_same<T: ?Sized, U>(known: Option<&Arc<T>>, current: &Arc<U>) -> bool {
@@ -38,16 +42,28 @@ impl Executor {
         self.in_use = Some(in_use.clone());
         let values = Arc::new(self.session_values(None, None)?);
         let is_read_only = self.restrictions().read_only;
-        self.surroundings =
-            is_lasting.then(|| Surroundings { values: values.clone(), in_use, is_read_only });
+        self.surroundings = is_lasting.then(|| Surroundings {
+            values: values.clone(),
+            in_use,
+            is_read_only,
+            settings: self.settings.clone(),
+            login: (self.client.role, self.gateway.is_open()),
+        });
         Ok(values)
     }
 
     /// The last values with this statement's times, unless more has changed or they are in use.
     fn renewed_values(&mut self) -> Option<Arc<SessionValues>> {
-        let (open, privileges) = (self.txn.open()?, self.privileges());
+        let open = self.txn.open()?;
+        let known = self.surroundings.as_ref()?;
+        let now = (self.client.role, self.gateway.is_open());
+        let has_same_roles = known.login == now
+            && known.settings.is_same(&self.settings)
+            && known.in_use.shows(&self.settings);
+        let privileges = (!has_same_roles).then(|| self.privileges());
         let read_only = self.restrictions().read_only;
-        let Surroundings { values: shared, in_use, is_read_only } = self.surroundings.as_mut()?;
+        let Surroundings { values: shared, in_use, is_read_only, settings, login } =
+            self.surroundings.as_mut()?;
         #[rustfmt::skip]
         let SessionValues {
             // These are compared or renewed below.
@@ -64,23 +80,27 @@ impl Executor {
             row_numbers: _, notices: _, interrupt: _, guest: _,
         } = Arc::get_mut(shared)?;
         let RunContext { role, user, session_user, catalog, path, restriction } = &*context;
-        let given = self.client.session_user(&self.settings);
-        let holds = Arc::ptr_eq(catalog, &privileges.catalog)
+        let holds = Arc::ptr_eq(catalog, open.catalog())
             && *path == self.planner_settings.path
-            && *role == privileges.role
-            && *user == privileges.current_name(&self.settings, given)
-            && *session_user == privileges.session_name(given)
             && *restriction == self.restriction
             && *is_read_only == read_only
             && is_same(deferred.as_ref(), &open.deferred)
             && is_same(notify.as_ref(), &open.notifications);
         holds.then_some(())?;
+        if let Some(privileges) = privileges {
+            let given = self.client.session_user(&self.settings);
+            let holds = *role == privileges.role
+                && *user == privileges.current_name(&self.settings, given)
+                && *session_user == privileges.session_name(given);
+            holds.then_some(())?;
+            in_use.renew(&self.settings, privileges);
+            (*settings, *login) = (self.settings.clone(), now);
+        }
         *txn_time_us = open.txn.begun_at().to_micros();
         *statement_time_us = self.statement_time_us;
         *style = self.settings.style();
         // A stand-in serves many sessions.
         *backend_pid = self.client.backend_pid;
-        in_use.renew(&self.settings, privileges);
         self.in_use = Some(in_use.clone());
         Some(shared.clone())
     }

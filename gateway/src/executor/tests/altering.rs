@@ -201,7 +201,7 @@ async fn only_a_described_statement_must_keep_its_columns() {
     ok(&mut session, "ALTER TABLE t ADD w int").await;
     for is_text in [false, true] {
         let situation = Situation { is_text, ..Situation::default() };
-        assert_eq!(session.run(&prepared, Vec::new(), situation).await.is_ok(), is_text);
+        assert_eq!(session.run(&prepared, Default::default(), situation).await.is_ok(), is_text);
     }
 }
 

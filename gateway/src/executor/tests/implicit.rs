@@ -60,7 +60,7 @@ async fn unended(
     for statement in statements {
         let ready = session.prepare(statement, &[]).await?;
         count = 0;
-        if let Outcome::Rows(mut rows) = session.run(&ready, Vec::new(), situation).await? {
+        if let Outcome::Rows(mut rows) = session.run(&ready, Default::default(), situation).await? {
             while rows.next().await? {
                 count += 1;
             }

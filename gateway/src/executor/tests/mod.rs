@@ -53,7 +53,7 @@ pub(super) async fn run(session: &mut Executor, text: &str) -> Result<usize, Sql
         let ready = session.prepare(statement, &[]).await?;
         count = 0;
         if let Outcome::Rows(mut rows) =
-            session.run(&ready, Vec::new(), Situation::default()).await?
+            session.run(&ready, Default::default(), Situation::default()).await?
         {
             while rows.next().await? {
                 count += 1;
@@ -135,7 +135,7 @@ async fn value(session: &mut Executor, text: &str) -> Result<Option<String>, Sql
     for statement in session.split(text)? {
         let ready = session.prepare(statement, &[]).await?;
         let (Outcome::Rows(mut rows) | Outcome::Command { rows: Some(mut rows), .. }) =
-            session.run(&ready, Vec::new(), Situation::default()).await?
+            session.run(&ready, Default::default(), Situation::default()).await?
         else {
             continue;
         };
@@ -299,7 +299,7 @@ async fn what_holds_for_a_block_is_settled_by_its_first_query() {
     let text = "SELECT k FROM t; SET default_transaction_isolation = 'serializable'; BEGIN";
     for statement in client.split(text).unwrap() {
         let ready = client.prepare(statement, &[]).await.unwrap();
-        client.run(&ready, Vec::new(), Situation::default()).await.unwrap();
+        client.run(&ready, Default::default(), Situation::default()).await.unwrap();
     }
     assert_eq!(shows(&mut client, "transaction_isolation").await, "repeatable read");
     run(&mut client, "ROLLBACK; RESET ALL").await.unwrap();
@@ -325,7 +325,9 @@ async fn what_holds_for_a_block_is_settled_by_its_first_query() {
     for statement in client.split("SET TRANSACTION READ ONLY; INSERT INTO t VALUES (3)").unwrap() {
         let ready = client.prepare(statement, &[]).await.unwrap();
         let situation = Situation { in_list: true, ..Situation::default() };
-        outcomes.push(client.run(&ready, Vec::new(), situation).await.err().map(|e| e.sqlstate));
+        outcomes.push(
+            client.run(&ready, Default::default(), situation).await.err().map(|e| e.sqlstate),
+        );
     }
     assert_eq!(outcomes, [None, Some(SqlState::READ_ONLY_SQL_TRANSACTION)]);
     client.fail();
@@ -467,7 +469,7 @@ async fn a_block_that_begins_behind_another_statement_is_told_of_a_duplicate_at_
     run(&mut client, "INSERT INTO t VALUES (1)").await.unwrap();
     for statement in client.split("SELECT k FROM t; BEGIN").unwrap() {
         let ready = client.prepare(statement, &[]).await.unwrap();
-        client.run(&ready, Vec::new(), Situation::default()).await.unwrap();
+        client.run(&ready, Default::default(), Situation::default()).await.unwrap();
     }
     let insert = "INSERT INTO t VALUES (1)";
     assert_eq!(state_of(&mut client, insert).await, SqlState::UNIQUE_VIOLATION);

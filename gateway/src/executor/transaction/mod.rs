@@ -520,6 +520,21 @@ impl Transaction {
         }
     }
 
+    /// Like [`Self::enter`] for a plan whose relations [are ordinary](usage::are_ordinary), if that
+    /// needs neither a wait nor a look at a schema change.
+    pub(crate) fn try_enter(&self, plan: &Prepared) -> bool {
+        let Some(Open { txn, usage, schema, .. }) = self.open() else { return false };
+        let view = &schema.view;
+        let relations = &plan.demands.relations;
+        usage.is_newest(view)
+            && !self.is_unconfirmed(plan)
+            && (txn.read_ts() >= view.base.changed_at || txn.takes_snapshot())
+            && self.locks.try_lock(relations)
+            && usage.pin.add_uses(&view.base, relations)
+            // A change of columns may have released its lock only just now.
+            && usage.is_newest(view)
+    }
+
     /// What the statements inside the current one need to take their relations.
     pub(crate) fn nested_usage(&self, settings: &SessionSettings) -> Option<Arc<NestedUsage>> {
         let Open { txn, usage, schema, .. } = self.open()?;

@@ -29,6 +29,16 @@ pub(crate) fn is_closed(table: &TableDef) -> bool {
         || table.indexes.iter().any(|index| index.state == IndexState::Building)
 }
 
+/// Whether [`Usage::take`] has nothing to do for some relations but to lock and pin them.
+pub(crate) fn are_ordinary(catalog: &CatalogSnapshot, relations: &[TableLock]) -> bool {
+    relations.iter().all(|(id, mode)| {
+        catalog.table_by_id(*id).is_none_or(|table| {
+            let must_wait = *mode == TableMode::RowExclusive && is_closed(table);
+            table.check_usable().is_ok() && table.partitioning.is_none() && !must_wait
+        })
+    })
+}
+
 /// Waits for a change of a table that no lock stands for: its gateway has died, or the change is
 /// being rolled back.
 ///

@@ -26,7 +26,7 @@ impl Cluster {
         let mut session = Executor::open(self.gateway.clone(), hello).unwrap();
         for statement in session.split(text).unwrap() {
             let ready = session.prepare(statement, &[]).await.unwrap();
-            let outcome = session.run(&ready, Vec::new(), Situation::default()).await;
+            let outcome = session.run(&ready, Default::default(), Situation::default()).await;
             drop(outcome.unwrap_or_else(|error| panic!("{text}: {error}")));
             session.finish_implicit().await.unwrap();
         }

@@ -43,6 +43,17 @@ pub trait KvTxn: Send + Sync + Debug {
         false
     }
 
+    /// Like [`KvTxn::get_to_lock`] if that needs no waiting, and then a row is certainly locked. A
+    /// lock for a write needs no further [`KvTxn::lock`]. After `None` nothing is locked.
+    fn try_get_locked(&self, _key: &Bytes, _how: RowLock) -> Option<Option<Bytes>> {
+        None
+    }
+
+    /// Like [`KvTxn::scan`] if that needs no waiting. After `None` nothing counts as read.
+    fn try_scan(&self, _req: &ScanRequest) -> Option<ScanPage> {
+        None
+    }
+
     /// Says that the statement will read the rows behind the entries of this key's index.
     /// Their leader may then send them with the entries.
     fn expect_rows(&self, _key: &Bytes, _entry_layout: &dyn Fn() -> Bytes) {}

@@ -17,6 +17,7 @@ use std::task::{Context, Poll};
 
 pub use basis::Basis;
 use basis::{Early, Tally};
+use by_key::KeyPrograms;
 pub use by_key::KeyResult;
 pub use encoder::{Encoded, Encoder};
 use parking_lot::Mutex;
@@ -30,7 +31,7 @@ use quorate_types::watchdog::Interrupt;
 use quorate_types::{FormatSettings, style, watchdog};
 
 use crate::guard::guarded;
-use crate::ops::by_key::KeyProgram;
+use crate::ops::by_key::Reach;
 use crate::ops::with::Shared;
 use crate::ops::{Boxed, Builder, Next, Reset};
 use crate::plan::{Main, Planned};
@@ -47,8 +48,9 @@ pub struct Executable {
     #[expect(clippy::vec_box, reason = "an instance is moved for each execution")]
     pool: Mutex<Vec<Box<Instance>>>,
     /// The same for a query by key, if the statement is one.
-    #[expect(clippy::vec_box, reason = "an instance is moved for each execution")]
-    key_programs: Option<Mutex<Vec<Box<KeyProgram>>>>,
+    key_programs: Option<KeyPrograms>,
+    is_self_contained: bool,
+    needs_one_call: bool,
     built: AtomicU64,
     actions: ActionPlans,
     /// The statement triggers of all commands, each once.
@@ -98,6 +100,13 @@ pub enum Execution {
     },
 }
 
+impl Execution {
+    fn of(writer: &Writer, (count, rows): (u64, Spool)) -> Self {
+        let returning = writer.returns().then(|| Rows::of(Source::Buffered(rows, 0)));
+        Self::Command { command: writer.command, count, returning }
+    }
+}
+
 /// The rows of a result. They are computed as they are asked for, unless they are in a buffer.
 pub struct Rows {
     source: Source,
@@ -113,6 +122,8 @@ enum Source {
     Running(Loan, Arc<dyn Session>),
     /// Rows, and how many of them have been returned.
     Buffered(Spool, usize),
+    /// The result of a query by key, and whether its first row has been returned.
+    ByKey(KeyResult, bool),
 }
 
 /// An instance in use. Dropping the loan gives the instance back, unless it has failed.
@@ -152,7 +163,13 @@ pub struct Supervision<'a> {
     pub now_us: i64,
 }
 
-impl Supervision<'_> {
+impl<'a> Supervision<'a> {
+    /// The supervision of a session's statements.
+    pub fn of(session: &'a dyn Session) -> Self {
+        let now_us = session.value(SessionValue::TxnTime).int().unwrap_or_default();
+        Self { interrupt: session.interrupt(), style: session.style(), now_us }
+    }
+
     /// Runs a step of an execution. A panic becomes an error.
     pub(crate) fn run<T>(self, step: impl FnOnce() -> Poll<SqlResult<T>>) -> Poll<SqlResult<T>> {
         let step = || guarded(|| style::with(self.style, || style::at(self.now_us, step)));
@@ -165,8 +182,7 @@ pub(crate) fn within<T>(
     session: &dyn Session,
     step: impl FnOnce() -> Poll<SqlResult<T>>,
 ) -> Poll<SqlResult<T>> {
-    let now_us = session.value(SessionValue::TxnTime).int().unwrap_or_default();
-    Supervision { interrupt: session.interrupt(), style: session.style(), now_us }.run(step)
+    Supervision::of(session).run(step)
 }
 
 /// Runs a step, and adds the settings that its routines have read to `all`.
@@ -194,7 +210,7 @@ impl std::fmt::Debug for Executable {
 
 impl Executable {
     /// Builds the first instance, so that what cannot be executed is refused now.
-    pub fn new(planned: Planned) -> SqlResult<Arc<Self>> {
+    pub fn new(mut planned: Planned) -> SqlResult<Arc<Self>> {
         let actions = ActionPlans::new(planned.engine.clone());
         let mut triggers: Vec<BoundTrigger> = Vec::new();
         for bound in planned.writing().flat_map(|modify| &modify.triggers) {
@@ -203,11 +219,24 @@ impl Executable {
                 None => triggers.push(bound.clone()),
             }
         }
+        let is_self_contained = planned.is_self_contained();
         let planned = Arc::new(planned);
         let built = AtomicU64::new(0);
-        let key_programs = KeyProgram::fits(&planned).then(Mutex::default);
+        let key_programs = KeyPrograms::of(&planned);
+        let reads_one_key =
+            key_programs.as_ref().is_some_and(|programs| programs.reach == Reach::Key);
         let pool = Mutex::default();
-        let executable = Self { planned, pool, key_programs, built, actions, triggers };
+        let needs_one_call = reads_one_key || is_self_contained && planned.writes_in_one_call();
+        let executable = Self {
+            planned,
+            pool,
+            key_programs,
+            is_self_contained,
+            needs_one_call,
+            built,
+            actions,
+            triggers,
+        };
         executable.pool.lock().push(executable.build(false)?);
         Ok(Arc::new(executable))
     }
@@ -215,6 +244,17 @@ impl Executable {
     /// The plan.
     pub fn planned(&self) -> &Planned {
         &self.planned
+    }
+
+    /// Whether the statement has no join or subquery, calls no function of the session, and runs no
+    /// other statements.
+    pub fn is_self_contained(&self) -> bool {
+        self.is_self_contained
+    }
+
+    /// Whether such a statement needs one call to the leader of its rows, and queues no checks.
+    pub fn needs_one_call(&self) -> bool {
+        self.needs_one_call
     }
 
     /// How many instances have been built.
@@ -303,6 +343,17 @@ impl Executable {
             return Ok(Execution::Rows(Rows::of(Source::Running(loan, session))));
         }
         let mut instance = loan.instance.take().expect("it has just been lent");
+        if let Instance { frame, root: Root::Change(writer), .. } = &mut *instance
+            && writer.patches_one_row()
+        {
+            let written = {
+                let mut work = pin!(writer.patch_one_row(frame));
+                poll_fn(|cx| self.step(&*session, || work.as_mut().poll(cx))).await?
+            };
+            let execution = Execution::of(writer, written);
+            loan.instance = Some(instance);
+            return Ok(execution);
+        }
         let work = async {
             let run = instance.frame.run()?.clone();
             let triggers = self.statement_triggers();
@@ -394,12 +445,8 @@ impl Instance {
         }
         let execution = match root {
             Root::Change(writer) => {
-                let (count, rows) = writer.run(frame, &mut pending).await?;
-                Execution::Command {
-                    command: writer.command,
-                    count,
-                    returning: writer.returns().then_some(Rows::of(Source::Buffered(rows, 0))),
-                }
+                let written = writer.run(frame, &mut pending).await?;
+                Execution::of(writer, written)
             }
             Root::Query(source, outputs) => {
                 let mut rows = RowBuffer::default();
@@ -433,6 +480,13 @@ impl From<RowBuffer> for Rows {
     }
 }
 
+impl From<KeyResult> for Rows {
+    fn from(result: KeyResult) -> Self {
+        result.count();
+        Self::of(Source::ByKey(result, false))
+    }
+}
+
 impl Rows {
     fn of(source: Source) -> Self {
         let none = ReadSettings::default();
@@ -447,7 +501,7 @@ impl Rows {
         }
         let query = match &self.source {
             Source::Running(loan, session) => Some((loan.owner.planned.calls, Arc::clone(session))),
-            Source::Buffered(..) => None,
+            Source::Buffered(..) | Source::ByKey(..) => None,
         };
         let mut buffer = RowBuffer::default();
         let mut tally = Tally::default();
@@ -541,6 +595,10 @@ impl Rows {
                 *at += 1;
                 return Poll::Ready(Ok(*at <= spool.rows.len()));
             }
+            Source::ByKey(result, is_returned) => match std::mem::replace(is_returned, true) {
+                true => result.advance(),
+                false => Poll::Ready(Ok(result.has_row())),
+            },
             Source::Running(loan, session) => match loan.instance.as_deref_mut() {
                 Some(Instance { frame, root: Root::Query(rows, _), .. }) => {
                     let step = || loan.owner.step(&**session, || rows.next(frame, cx));
@@ -568,17 +626,19 @@ impl Rows {
 
     /// The values of the current row.
     pub fn values(&self) -> impl Iterator<Item = &Datum<'static>> {
-        let (buffered, running) = match &self.source {
+        let (buffered, computed) = match &self.source {
             Source::Buffered(Spool { rows, .. }, at) => {
                 (at.checked_sub(1).filter(|at| *at < rows.len()).map(|at| rows.row(at)), None)
             }
+            Source::ByKey(result, _) => (None, result.slots()),
             Source::Running(loan, _) => match loan.instance.as_deref() {
                 Some(Instance { frame, root: Root::Query(_, outputs), .. }) => {
-                    (None, Some(outputs.iter().map(|slot| &frame[*slot])))
+                    (None, Some((frame, &outputs[..])))
                 }
                 _ => (None, None),
             },
         };
-        buffered.into_iter().flatten().chain(running.into_iter().flatten())
+        let computed = computed.map(|(frame, slots)| slots.iter().map(move |slot| &frame[*slot]));
+        buffered.into_iter().flatten().chain(computed.into_iter().flatten())
     }
 }

@@ -1,25 +1,71 @@
-//! A query for the row of one primary key, as a flat program. It builds the key, decodes the row
-//! and computes the result with the same expressions as the operators that it stands for.
+//! A query for the row of one primary key, or for the rows of one short span of it, as a flat
+//! program. It builds the keys, decodes the rows and computes the result with the same expressions
+//! as the operators that it stands for.
+//!
+//! # Invariants
+//! * All rows are read before the first is returned.
+//! * A span is read no further than the first page of the scan's operator would read it.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
+use quorate_bind::settings::read_by;
 use quorate_bind::tree::{Col, Expr, Kind, Op};
 use quorate_catalog::IndexId;
+use quorate_catalog::kv::{KvTxn, ScanPage, ScanRequest};
 use quorate_catalog::row::{Decoding, RowLayout};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 
 use super::keys::{KeySet, ScanKeys};
-use super::{Builder, Reset};
+use super::reads::Pair;
+use super::scan::{FIRST_ROWS, first_page_rows};
+use super::{Builder, Next, Reset};
 use crate::eval::{Program, Test};
-use crate::plan::{Equal, Main, Node, Planned, Scan, Selection};
+use crate::plan::{Main, Node, Planned, Scan, Selection};
 use crate::statistics::usage::ScanUsage;
 use crate::{Frame, Slot};
 
-/// Reads the stored value of a key, which is `Some(None)` if it has no row. `None` gives up.
-pub type ReadKey<'a> = &'a dyn Fn(&Bytes) -> Option<Option<Bytes>>;
+/// The reads of such a program. None of them waits.
+pub trait KeyReads {
+    /// Appends the stored values of some keys. Returns false to give up.
+    fn read(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool;
+
+    /// The first page of a span that is not empty. `None` gives up.
+    fn first_page(&self, scan: &ScanRequest) -> Option<ScanPage>;
+}
+
+impl KeyReads for &dyn KvTxn {
+    fn read(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {
+        self.try_get(keys, values)
+    }
+
+    fn first_page(&self, scan: &ScanRequest) -> Option<ScanPage> {
+        self.try_scan(scan)
+    }
+}
+
+/// What a plan that has such a program reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Key,
+    /// A span, and whether another index may be better for some values.
+    Span {
+        has_rival: bool,
+    },
+}
+
+/// How a run has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ran {
+    Done,
+    /// Something is in the way, and the operators have to run.
+    GaveUp,
+    /// They have to run because one page was not enough.
+    TooLong,
+}
 
 /// The parts of such a query.
 struct Shape<'a> {
@@ -30,12 +76,13 @@ struct Shape<'a> {
     outputs: &'a [Expr],
 }
 
-fn has_one_key(scan: &Scan) -> bool {
-    let is_single = |equal: &Equal| matches!(equal, Equal::Values(values) if values.len() == 1);
+/// Whether a scan reads one primary key, or one span that its keys or a limit may keep short.
+fn is_short(scan: &Scan, has_limit: bool) -> bool {
+    let has_one_span = scan.reads_rows()
+        && matches!(&scan.access.keys[..], [keys] if keys.has_one_prefix())
+        && (has_limit || scan.access.is_selective());
     scan.access.index == IndexId::PRIMARY
-        && scan.access.is_points
-        && matches!(&scan.access.keys[..], [keys] if keys.equal.iter().all(is_single))
-        && scan.is_plain()
+        && (scan.names_one_row() || has_one_span)
         && scan.pruning.is_empty()
         && scan.table.key.is_none()
 }
@@ -56,7 +103,7 @@ impl<'a> Shape<'a> {
         let mut computed = Vec::new();
         let scan = loop {
             match &plan.node {
-                Node::Scan(scan) if has_one_key(scan) && planned.writes.is_empty() => break scan,
+                Node::Scan(scan) if is_short(scan, limit.is_some()) => break scan,
                 Node::Op(Op::Compute(values)) => computed.push(&values[..]),
                 Node::Op(Op::Limit { count, offset, ties })
                     if limit.is_none()
@@ -71,9 +118,12 @@ impl<'a> Shape<'a> {
         };
         let values = computed.iter().flat_map(|values| values.iter().map(|(_, value)| value));
         let [keys, _] = scan.exprs();
-        let mut all =
-            keys.into_iter().chain(&scan.filter).chain(limit).chain(values).chain(outputs);
-        let is_flat = all.all(is_pure);
+        let mut for_each_row = scan.filter.iter().chain(values).chain(outputs);
+        // Settings may change between the rows of a span.
+        let is_steady = |expr: &Expr| scan.access.is_points || read_by(expr).is_empty();
+        let is_flat = planned.writes.is_empty()
+            && keys.into_iter().chain(limit).all(is_pure)
+            && for_each_row.all(|expr| is_pure(expr) && is_steady(expr));
         is_flat.then_some(Self { scan, limit, computed, outputs })
     }
 }
@@ -81,10 +131,13 @@ impl<'a> Shape<'a> {
 /// An instance of the program.
 pub(crate) struct KeyProgram {
     frame: Frame,
+    scan: Arc<Scan>,
+    may_push: bool,
     /// Computes `LIMIT` into its slot.
     limit: (Program, Vec<Slot>),
     keys: ScanKeys,
     found: KeySet,
+    values: Vec<Option<Bytes>>,
     decoding: Decoding,
     columns: Vec<Slot>,
     filter: Test,
@@ -92,15 +145,20 @@ pub(crate) struct KeyProgram {
     programs: Vec<Program>,
     outputs: Vec<Slot>,
     usage: ScanUsage,
-    /// Whether the key of the last run had a row, and whether that passed the filter.
-    is_stored: bool,
+    /// The stored rows that the last run has read, and those of them that are yet to be decoded.
+    rows_read: usize,
+    undecoded: VecDeque<Pair>,
+    /// The rows that `LIMIT` still lets pass.
+    rows_left: u64,
     has_row: bool,
 }
 
 impl KeyProgram {
-    /// Whether a plan has such a program.
-    pub fn fits(planned: &Planned) -> bool {
-        Shape::of(planned).is_some()
+    /// What a plan's program reads, if the plan has one.
+    pub fn reach(planned: &Planned) -> Option<Reach> {
+        let Scan { access, filter, table, .. } = &**Shape::of(planned)?.scan;
+        let has_rival = !filter.is_empty() && table.def.indexes.len() > 1;
+        Some(if access.is_points { Reach::Key } else { Reach::Span { has_rival } })
     }
 
     pub fn new(planned: &Arc<Planned>) -> SqlResult<Box<Self>> {
@@ -120,66 +178,136 @@ impl KeyProgram {
             limit: builder.program(shape.limit)?,
             keys: ScanKeys::new(&mut builder, scan)?,
             found: KeySet::default(),
+            values: Vec::new(),
             decoding: Decoding::new(RowLayout::new(&table.def, &Vec::from_iter(ids))?),
             columns: table.columns.iter().map(|(_, col)| Slot::from(*col)).collect(),
             filter: builder.test(&scan.filter)?,
             programs,
             outputs,
             usage: builder.usage(scan),
-            is_stored: false,
+            scan: Arc::clone(scan),
+            may_push: planned.engine.is_some(),
+            rows_read: 0,
+            undecoded: VecDeque::new(),
+            rows_left: 0,
             has_row: false,
             frame,
         }))
     }
 
-    /// Computes the result. Returns `false` if the operators have to. Nothing here waits.
-    pub fn run(&mut self, params: &[Datum<'static>], read: ReadKey<'_>) -> Poll<SqlResult<bool>> {
+    /// Reads the rows, and computes the first one of the result. Nothing here waits.
+    pub fn run(&mut self, params: &[Datum<'static>], reads: &dyn KeyReads) -> Poll<SqlResult<Ran>> {
         let frame = &mut self.frame;
         let cx = &mut Context::from_waker(Waker::noop());
         frame.set_params(params);
         ready!(self.limit.0.poll(frame, cx))?;
-        let lets_row_pass = |slot: &Slot| matches!(frame[*slot], Datum::Null | Datum::Int(1..));
-        if !self.limit.1.iter().all(lets_row_pass) {
-            return Poll::Ready(Ok(false));
-        }
+        let limit = match self.limit.1.first().map(|slot| &frame[*slot]) {
+            None | Some(Datum::Null) => None,
+            Some(Datum::Int(count @ 1..)) => Some(count.unsigned_abs()),
+            Some(_) => return Poll::Ready(Ok(Ran::GaveUp)),
+        };
+        self.rows_left = limit.unwrap_or(u64::MAX);
         ready!(self.keys.poll(&mut self.found, frame, cx))?;
-        let [key] = &self.found.points[..] else { return Poll::Ready(Ok(false)) };
-        let Some(stored) = read(key) else { return Poll::Ready(Ok(false)) };
-        (self.is_stored, self.has_row) = (stored.is_some(), false);
-        if let Some(value) = stored {
-            self.decoding.decode(key, &value, |at, value| {
-                frame[self.columns[at]].assign(value);
-                Ok(())
-            })?;
-            self.has_row = ready!(self.filter.poll(frame, cx))?;
+        match (&self.found.points[..], &self.found.spans[..]) {
+            (keys @ [key], []) if reads.read(keys, &mut self.values) => {
+                let stored = self.values.pop().flatten();
+                self.rows_read = usize::from(stored.is_some());
+                self.undecoded.extend(stored.map(|value| (key.clone(), value)));
+            }
+            ([], [span]) => {
+                let rows = first_page_rows(&self.scan, limit, self.may_push);
+                let rows_max = Some(rows.map_or(FIRST_ROWS, |rows| rows.min(FIRST_ROWS)));
+                let reverse = self.scan.reverse;
+                let scan = ScanRequest { span: span.clone(), reverse, rows_max, program: None };
+                let Some(page) = reads.first_page(&scan) else {
+                    return Poll::Ready(Ok(Ran::GaveUp));
+                };
+                self.rows_read = page.rows_read as usize;
+                if page.resume.is_some() && !ready!(self.reaches_limit(&page.rows))? {
+                    return Poll::Ready(Ok(Ran::TooLong));
+                }
+                self.undecoded = page.rows.into();
+            }
+            _ => return Poll::Ready(Ok(Ran::GaveUp)),
+        }
+        self.advance().map_ok(|_| Ran::Done)
+    }
+
+    /// Decodes a row, and returns whether it passes the filter.
+    fn passes(&mut self, (key, value): &Pair) -> Next {
+        self.decoding.decode(key, value, |at, value| {
+            self.frame[self.columns[at]].assign(value);
+            Ok(())
+        })?;
+        self.filter.poll(&mut self.frame, &mut Context::from_waker(Waker::noop()))
+    }
+
+    /// Whether as many of some rows pass the filter as `LIMIT` asks for.
+    fn reaches_limit(&mut self, rows: &[Pair]) -> Next {
+        let mut missing = self.rows_left;
+        let is_possible = missing <= rows.len() as u64;
+        if !is_possible || self.scan.filter.is_empty() {
+            return Poll::Ready(Ok(is_possible));
+        }
+        let mut rows = rows.iter();
+        while missing > 0
+            && let Some(row) = rows.next()
+        {
+            missing -= u64::from(ready!(self.passes(row))?);
+        }
+        Poll::Ready(Ok(missing == 0))
+    }
+
+    /// Whether [`Self::advance`] has anything to compute.
+    pub fn has_more(&self) -> bool {
+        self.rows_left > 0 && !self.undecoded.is_empty()
+    }
+
+    /// Computes the next row of the result, and returns whether there is one.
+    pub fn advance(&mut self) -> Next {
+        self.has_row = false;
+        while !self.has_row
+            && self.rows_left > 0
+            && let Some(row) = self.undecoded.pop_front()
+        {
+            self.has_row = ready!(self.passes(&row))?;
         }
         if self.has_row {
+            self.rows_left -= 1;
             for program in &mut self.programs {
-                ready!(program.poll(frame, cx))?;
+                ready!(program.poll(&mut self.frame, &mut Context::from_waker(Waker::noop())))?;
             }
         }
-        Poll::Ready(Ok(true))
+        Poll::Ready(Ok(self.has_row))
     }
 
-    /// The key that the last run has read.
-    pub fn keys(&self) -> &[Bytes] {
-        &self.found.points
+    /// The key or the start of the span that the last run has read, and how many rows that were.
+    /// An absent key counts as one.
+    pub fn read(&self) -> (&[Bytes], usize) {
+        let first = self.found.first().map_or(&[][..], std::slice::from_ref);
+        (first, self.rows_read.max(self.found.points.len()))
     }
 
-    /// The values of the result, if it has a row.
-    pub fn row(&self) -> Option<impl Iterator<Item = &Datum<'static>>> {
-        self.has_row.then(|| self.outputs.iter().map(|slot| &self.frame[*slot]))
+    /// The slots of the current row of the result, if there is one.
+    pub fn row(&self) -> Option<(&Frame, &[Slot])> {
+        self.has_row.then_some((&self.frame, &self.outputs[..]))
     }
 
     /// Adds the last run to the table's statistics.
     pub fn count(&self) {
         self.usage.began();
-        self.usage.read(usize::from(self.is_stored));
+        self.usage.read(self.rows_read);
     }
 
     /// Drops what the instance must not hold until its next run.
     pub fn release(&mut self) {
         self.found.points.clear();
+        self.found.spans.clear();
+        self.values.clear();
+        match self.scan.access.is_points {
+            true => self.undecoded.clear(),
+            false => self.undecoded = VecDeque::new(),
+        }
         self.limit.0.reset(Reset::Release);
         self.keys.reset(Reset::Release);
         self.filter.reset(Reset::Release);

@@ -8,7 +8,7 @@ use quorate_catalog::kv::Span;
 use quorate_catalog::partitions::KeySpan;
 use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::arrays::elements;
-use quorate_txn::keys::plain;
+use quorate_txn::keys::{plain, prefix_end};
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult};
@@ -19,7 +19,7 @@ use super::{Builder, Reset};
 use crate::arena::Arena;
 use crate::eval::Program;
 use crate::plan::{Access, Equal, Holds, Keys, Pruning, Scan};
-use crate::spans::{Edge, append_exact, whole_prefix};
+use crate::spans::{Edge, append_exact};
 use crate::{Frame, Slot, spans};
 
 /// What a scan reads.
@@ -66,9 +66,14 @@ pub(super) struct KeyMaker {
     pub prefix: Bytes,
     /// The types of the columns after the prefix.
     pub types: Vec<PgType>,
-    scratch: Vec<u8>,
-    arena: Arena,
+    /// The prefix that is being built, and the memory of the finished keys.
+    buffers: (Vec<u8>, Arena),
 }
+
+/// The values of the expressions of some [`Keys`], in their order.
+trait Values<'f>: Iterator<Item = &'f Datum<'static>> + Clone {}
+
+impl<'f, I: Iterator<Item = &'f Datum<'static>> + Clone> Values<'f> for I {}
 
 impl KeyMaker {
     fn new(
@@ -83,8 +88,8 @@ impl KeyMaker {
         };
         let types = columns.iter().map(|(_, ty)| *ty).collect();
         let alternatives = keys.iter().map(with_slots).collect();
-        let (scratch, arena) = Default::default();
-        Self { alternatives, is_points, is_grouped: false, prefix, types, scratch, arena }
+        let buffers = Default::default();
+        Self { alternatives, is_points, is_grouped: false, prefix, types, buffers }
     }
 
     /// For the index of an access path.
@@ -98,17 +103,15 @@ impl KeyMaker {
 
     /// Fills an empty set with the plain keys for the frame's present values, ascending.
     pub fn make(&mut self, frame: &Frame, set: &mut KeySet) -> SqlResult<()> {
-        let is_single = |equal: &Equal| matches!(equal, Equal::Values(values) if values.len() == 1);
-        if let [(keys, _)] = &self.alternatives[..]
-            && self.is_points
-            && keys.equal.iter().all(is_single)
-        {
-            set.points.extend(self.single_point(frame)?);
-            return Ok(());
-        }
+        let mut buffers = std::mem::take(&mut self.buffers);
         for (keys, slots) in &self.alternatives {
-            self.add(keys, &mut slots.iter().map(|slot| &frame[*slot]), set)?;
+            let mut values = slots.iter().map(|slot| &frame[*slot]);
+            match keys.has_one_prefix() {
+                true => self.add_one(keys, values, set, &mut buffers)?,
+                false => self.add(keys, &mut values, set, &mut buffers.1)?,
+            }
         }
+        self.buffers = buffers;
         if self.alternatives.len() > 1 {
             set.points.sort_unstable();
             set.points.dedup();
@@ -117,24 +120,35 @@ impl KeyMaker {
         Ok(())
     }
 
-    fn single_point(&mut self, frame: &Frame) -> SqlResult<Option<Bytes>> {
-        let (keys, slots) = &self.alternatives[0];
-        self.scratch.clear();
-        self.scratch.extend_from_slice(&self.prefix);
-        for ((equal, slot), ty) in keys.equal.iter().zip(slots).zip(&self.types) {
-            let Equal::Values(values) = equal else { unreachable!("the caller has checked") };
-            if !append_exact(&frame[*slot], values[0].ty, *ty, &mut self.scratch)? {
-                return Ok(None);
+    /// Like [`Self::add`] for columns that have one value each, without lists.
+    fn add_one<'f>(
+        &self,
+        keys: &Keys,
+        mut values: impl Values<'f>,
+        set: &mut KeySet,
+        (prefix, arena): &mut (Vec<u8>, Arena),
+    ) -> SqlResult<()> {
+        prefix.clear();
+        prefix.extend_from_slice(&self.prefix);
+        for ((equal, ty), value) in keys.equal.iter().zip(&self.types).zip(&mut values) {
+            let Equal::Values(exprs) = equal else { unreachable!("the caller has checked") };
+            if !append_exact(value, exprs[0].ty, *ty, prefix)? {
+                return Ok(());
             }
         }
-        Ok(Some(self.arena.copy(&self.scratch)))
+        match self.is_points {
+            true => set.points.push(arena.copy(prefix)),
+            false => set.spans.extend(self.limited(keys, prefix, values, arena)?),
+        }
+        Ok(())
     }
 
     fn add<'f>(
         &self,
         keys: &Keys,
-        values: &mut impl Iterator<Item = &'f Datum<'static>>,
+        values: &mut impl Values<'f>,
         set: &mut KeySet,
+        arena: &mut Arena,
     ) -> SqlResult<()> {
         let mut prefixes = vec![self.prefix.to_vec()];
         for (equal, ty) in keys.equal.iter().zip(&self.types) {
@@ -161,35 +175,35 @@ impl KeyMaker {
             set.points.extend(prefixes.into_iter().map(Bytes::from));
             return Ok(());
         }
-        let limits: Vec<&Datum<'_>> = values.collect();
-        let limit_bytes = limits.iter().map(|limit| limit.length()).sum();
+        let limit_bytes = values.clone().map(Datum::length).sum();
         for prefix in prefixes {
             watchdog::progress(limit_bytes);
-            set.spans.extend(self.limited(keys, &prefix, &limits)?.filter(|span| !span.is_empty()));
+            set.spans.extend(self.limited(keys, &prefix, values.clone(), arena)?);
         }
         Ok(())
     }
 
     /// The span of a prefix within the limits of the next column; `None` if nothing can match.
-    fn limited(
+    fn limited<'f>(
         &self,
         keys: &Keys,
         prefix: &[u8],
-        values: &[&Datum<'_>],
+        values: impl Values<'f>,
+        arena: &mut Arena,
     ) -> SqlResult<Option<Span>> {
-        let mut span = whole_prefix(prefix);
+        let mut span = Span::new(arena.copy(prefix), arena.copy(&prefix_end(prefix)));
         let sides = keys.bounds.iter().zip([true, false]);
         let bounds =
             sides.flat_map(|(side, is_lower)| side.iter().map(move |limit| (limit, is_lower)));
-        for (((bound, is_inclusive), is_lower), value) in bounds.zip(values) {
+        for (((bound, is_inclusive), is_lower), value) in bounds.zip(values.clone()) {
             let edge = Edge { value, ty: bound.ty, is_lower, is_inclusive: *is_inclusive };
-            spans::narrow(&mut span, prefix, self.types[keys.equal.len()], &edge)?;
+            spans::narrow(&mut span, (prefix, self.types[keys.equal.len()]), &edge, arena)?;
         }
         if keys.not_null {
             span.end = span.end.min(Bytes::from([prefix, &[keyenc::NULL]].concat()));
         }
         Ok(match keys.prefix.as_ref().zip(values.last()) {
-            None => Some(span),
+            None => Some(span).filter(|span| !span.is_empty()),
             Some((_, Datum::Null)) => None,
             Some(((syntax, _), pattern)) => {
                 let mut start = syntax.prefix(pattern.bytes()?);

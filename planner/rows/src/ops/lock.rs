@@ -5,7 +5,7 @@ use std::task::{Context, ready};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_bind::tree::{Expr, Kind, Op};
+use quorate_bind::tree::{Col, Expr, Kind, Op};
 use quorate_catalog::IndexId;
 use quorate_catalog::kv::{KvTxn, RowLock};
 use quorate_types::error::SqlResult;
@@ -122,8 +122,33 @@ fn searches_with_routine(planned: &Planned) -> bool {
     is_found
 }
 
+/// Whether a plan has at most one row, because it names a unique key.
+fn has_one_row(mut plan: &Plan) -> bool {
+    while let Node::Op(Op::Compute(_) | Op::Filter(_)) | Node::Gate(_) = plan.node {
+        plan = &plan.inputs[0];
+    }
+    matches!(&plan.node, Node::Scan(scan) if scan.names_one_row())
+}
+
 impl Builder<'_> {
-    pub(super) fn lock(&mut self, plan: &Plan, locks: &[(Expr, RowLock)]) -> SqlResult<Boxed> {
+    /// The source of a command. If it has at most one row, the lock of the column `key` is returned
+    /// instead of taken.
+    pub(crate) fn source(&mut self, plan: &Plan, key: Col) -> SqlResult<(Boxed, Option<RowLock>)> {
+        if let Node::Op(Op::Lock(locks)) = &plan.node
+            && let [(locked, how)] = &locks[..]
+            && how.for_write
+            && locked.as_column() == Some(key)
+            && has_one_row(&plan.inputs[0])
+            && !self.counts
+        {
+            self.offer_lock(plan, locks);
+            return Ok((self.operator(&plan.inputs[0])?, Some(*how)));
+        }
+        Ok((self.operator(plan)?, None))
+    }
+
+    /// Lets the scan below a lock take it together with its read, if all its rows get it.
+    fn offer_lock(&mut self, plan: &Plan, locks: &[(Expr, RowLock)]) {
         let mut below = &plan.inputs[0];
         while let Node::Op(Op::Compute(_)) = below.node {
             below = &below.inputs[0];
@@ -136,10 +161,17 @@ impl Builder<'_> {
         {
             self.locked_scan = Some((Arc::clone(scan), *how));
         }
+    }
+
+    pub(super) fn lock(&mut self, plan: &Plan, locks: &[(Expr, RowLock)]) -> SqlResult<Boxed> {
+        self.offer_lock(plan, locks);
         let (input, values) = self.typed(&plan.inputs[0], locks.iter().map(|(key, _)| key))?;
         let keys =
             values.into_iter().zip(locks).map(|((slot, _), (_, how))| (slot, *how)).collect();
-        let (columns, (rows, row_keys, locked)) = (slots(&plan.live), Default::default());
+        // An only row stays in its slots while it is locked.
+        let is_single = has_one_row(&plan.inputs[0]);
+        let columns = if is_single { Vec::new() } else { slots(&plan.live) };
+        let (rows, row_keys, locked) = Default::default();
         // A volatile routine must see what the statement has written for the rows before.
         let is_observed = self.planned.writing().next().is_some()
             && plan.is_volatile(&self.planned.subplans)
@@ -149,7 +181,7 @@ impl Builder<'_> {
             keys,
             columns,
             left: u64::MAX,
-            at_once: if is_observed { 1 } else { GETS_PER_REQUEST as u64 },
+            at_once: if is_observed || is_single { 1 } else { GETS_PER_REQUEST as u64 },
             rows,
             row_keys,
             is_input_done: false,

@@ -35,10 +35,27 @@ use crate::{Engine, Frame, Pushed, RowBuffer, Slot, plan};
 type Paging = BoxFuture<'static, SqlResult<(Unpaged, Option<ScanPage>)>>;
 
 /// Rows of the first page of a scan that a program could shorten. Most tables end there.
-const FIRST_ROWS: u64 = 1_000;
+pub(super) const FIRST_ROWS: u64 = 1_000;
 
 /// By how much pages grow when their reader wants more than the first.
 const PAGE_GROWTH: u64 = 8;
+
+/// The entries that the first request of a scan reads at most, if so many rows are `wanted`.
+pub(super) fn first_page_rows(
+    plan: &plan::Scan,
+    wanted: Option<u64>,
+    may_push: bool,
+) -> Option<u64> {
+    match wanted.map(|rows| rows.max(1)) {
+        None => (may_push && (!plan.filter.is_empty() || !plan.access.is_selective()))
+            .then_some(FIRST_ROWS),
+        Some(rows) if plan.filter.is_empty() && plan.mixed.is_none() => Some(rows),
+        Some(rows) if may_push => Some(rows.saturating_mul(PAGE_GROWTH).max(FIRST_ROWS / 10)),
+        Some(rows) => {
+            Some(plan.first_rows.clamp(rows.saturating_mul(2), rows.saturating_mul(PAGE_GROWTH)))
+        }
+    }
+}
 
 /// The entries of a scan that are yet to be read.
 enum Unpaged {
@@ -245,15 +262,7 @@ impl Scan {
         self.usage.began();
         let (plan, spans) = (&*self.plan, take(&mut self.unread.spans));
         let may_push = self.engine.is_some() && !spans.is_empty();
-        self.page_rows = match self.wanted.map(|wanted| wanted.rows.max(1)) {
-            None => (may_push && (!plan.filter.is_empty() || !plan.access.is_selective()))
-                .then_some(FIRST_ROWS),
-            Some(rows) if plan.filter.is_empty() && plan.mixed.is_none() => Some(rows),
-            Some(rows) if may_push => Some(rows.saturating_mul(PAGE_GROWTH).max(FIRST_ROWS / 10)),
-            Some(rows) => Some(
-                plan.first_rows.clamp(rows.saturating_mul(2), rows.saturating_mul(PAGE_GROWTH)),
-            ),
-        };
+        self.page_rows = first_page_rows(plan, self.wanted.map(|wanted| wanted.rows), may_push);
         self.pages = match &plan.mixed {
             _ if spans.is_empty() => None,
             Some(order) => Some(Unpaged::Mixed(MixedPages::new(spans, order, &self.keys.maker)?)),
@@ -392,6 +401,15 @@ impl Scan {
             self.is_short = self.asked.len() == most;
         } else {
             self.asked.extend(self.behind.drain(..most.min(self.behind.len())));
+        }
+        if let (Some(how), [key]) = (self.lock, &self.asked[..])
+            && self.returned == 0
+            && self.unread.points.is_empty()
+            && let Some(value) = frame.run()?.txn.try_get_locked(key, how)
+        {
+            frame.is_row_locked = how.for_write;
+            self.values.push(value);
+            return self.receive_values().map(|()| true);
         }
         if !self.asked.is_empty() {
             if frame.run()?.txn.try_get(&self.asked, &mut self.values) {

@@ -148,12 +148,13 @@ impl Sampled {
             }
             Test::Range(bounds) => {
                 let mut span = Span::new(Vec::new(), vec![keyenc::NULL]);
+                let mut arena = crate::Arena::default();
                 for (side, bound, is_inclusive) in bounds {
                     let value = &values.of(bound)?;
                     let ty = bound.ty;
                     let edge =
                         Edge { value, ty, is_lower: *side == 0, is_inclusive: *is_inclusive };
-                    spans::narrow(&mut span, &[], self.ty, &edge).ok()?;
+                    spans::narrow(&mut span, (&[], self.ty), &edge, &mut arena).ok()?;
                 }
                 Some(within(span))
             }
@@ -186,6 +187,10 @@ enum Question {
 }
 
 impl Question {
+    fn is_estimate(&self) -> bool {
+        matches!(self, Self::Count(_) | Self::Share(..))
+    }
+
     fn answer(&self, values: &Values<'_>) -> Option<f64> {
         match self {
             Self::Truth(condition) => Some(match values.of(condition)? {
@@ -280,8 +285,9 @@ impl Answers {
     }
 
     /// Whether other values give the same answers.
-    pub fn fit(&self, values: &Values<'_>) -> bool {
-        self.0.iter().all(|(question, class)| question.class(question.answer(values)) == *class)
+    pub fn fit(&self, values: &Values<'_>, heeds_estimates: bool) -> bool {
+        let mut heeded = self.0.iter().filter(|(asked, _)| heeds_estimates || !asked.is_estimate());
+        heeded.all(|(question, class)| question.class(question.answer(values)) == *class)
     }
 }
 
@@ -303,9 +309,8 @@ impl<'a> Asker<'a> {
     fn ask(&self, question: Question, is_variable: bool) -> Option<f64> {
         let answer = question.answer(&self.values);
         let mut all = self.answers.borrow_mut();
-        let is_estimate = matches!(question, Question::Count(_) | Question::Share(..));
         if is_variable
-            && (!is_estimate || all.0.len() < ESTIMATES_MAX)
+            && (!question.is_estimate() || all.0.len() < ESTIMATES_MAX)
             && all.0.iter().all(|(known, _)| *known != question)
         {
             let class = question.class(answer);

@@ -248,6 +248,11 @@ impl Equal {
 }
 
 impl Keys {
+    /// Whether each of the first columns has one value, which is not NULL.
+    pub(crate) fn has_one_prefix(&self) -> bool {
+        self.equal.iter().all(|equal| matches!(equal, Equal::Values(values) if values.len() == 1))
+    }
+
     /// Whether these are only some of an index's keys.
     pub fn is_selective(&self) -> bool {
         !self.equal.is_empty()
@@ -282,6 +287,13 @@ impl Scan {
     /// Whether the scan's keys are all that is needed to read its first rows.
     pub(crate) fn is_plain(&self) -> bool {
         self.search.is_none() && self.nearest.is_none() && self.mixed.is_none() && !self.is_merged
+    }
+
+    /// Whether the scan reads a single key of a unique index.
+    pub(crate) fn names_one_row(&self) -> bool {
+        self.access.is_points
+            && self.is_plain()
+            && matches!(&self.access.keys[..], [keys] if keys.has_one_prefix())
     }
 
     /// Whether the keys that the scan reads depend on some columns.

@@ -1,4 +1,5 @@
-//! Recognizes the writes whose locks a pipeline may take later (rule W4 in docs/protocol.md).
+//! Recognizes short writes: those whose locks a pipeline may take later (rule W4 in
+//! docs/protocol.md), and those that run flat.
 
 use bytes::Bytes;
 use quorate_bind::tree::{Command, Expr, Kind, Modify, Op};
@@ -87,6 +88,53 @@ fn searches(modify: &Modify, table: &TableDef, catalog: &CatalogSnapshot) -> boo
 }
 
 impl Planned {
+    /// Whether the statement has no join or subquery, calls no function of the session, and runs no
+    /// other statements.
+    pub(crate) fn is_self_contained(&mut self) -> bool {
+        let is_alone = self.ctes.is_empty() && self.writes.is_empty() && self.subplans.is_empty();
+        if !is_alone || self.calls.has_routines || self.calls.configures || self.can_nest() {
+            return false;
+        }
+        let (plan, mut is_plain) = match &mut self.main {
+            Main::Query(query) => (&query.plan, !query.outputs.iter().any(Expr::needs_session)),
+            Main::Change(change) => {
+                let calls = change.modify.exprs_mut().iter().any(|expr| expr.needs_session());
+                (&change.source, !calls && change.modify.triggers.is_empty())
+            }
+        };
+        plan.visit(&mut |node| {
+            let is_simple = |op: &Op| {
+                matches!(op, Op::Values(..) | Op::Compute(_) | Op::Filter(_) | Op::Lock(_))
+                    || matches!(op, Op::Limit { .. })
+            };
+            is_plain &= match node {
+                Node::Op(op) => is_simple(op),
+                other => matches!(other, Node::Scan(_) | Node::Gate(_)),
+            };
+            is_plain &= !node.exprs().into_iter().any(Expr::needs_session);
+        });
+        is_plain
+    }
+
+    /// Whether such a statement takes all its locks with its only read, and queues no checks.
+    pub(crate) fn writes_in_one_call(&self) -> bool {
+        let Main::Change(change) = &self.main else { return false };
+        let ([target], mut scans) = (&change.targets[..], Vec::new()) else { return false };
+        let has_one_key = |scan: &Scan| {
+            scan.access.index == IndexId::PRIMARY && scan.names_one_row() && scan.filter.is_empty()
+        };
+        let unique_keys = target.def.indexes.iter().filter(|index| index.unique).count();
+        find_scans(&change.source, &mut scans).is_some()
+            && change.modify.conflict.is_none()
+            && !target.queues_checks()
+            && match (change.modify.command, &scans[..]) {
+                (Command::Insert, []) => true,
+                (Command::Update, [scan]) => has_one_key(scan) && target.keeps_keys,
+                (Command::Delete, [scan]) => has_one_key(scan) && unique_keys <= 1,
+                _ => false,
+            }
+    }
+
     /// The statement as a short write, if it is one. The caller rules out routines.
     pub fn short_write(&self, catalog: &CatalogSnapshot) -> Option<ShortWrite<'_>> {
         let Main::Change(change) = &self.main else { return None };

@@ -13,7 +13,7 @@ use super::questions::{Answers, Values};
 use super::{Planning, prune};
 use crate::executable::within;
 use crate::statistics::Statistics;
-use crate::{Executable, KeyResult, ReadKey, Run, Supervision};
+use crate::{Executable, KeyReads, KeyResult, Run, Supervision};
 
 /// The plans that a statement keeps. The oldest one gives way to a new one.
 const PLANS_MAX: usize = 16;
@@ -34,9 +34,13 @@ struct Others {
 }
 
 impl Others {
-    fn find(&self, values: &Values<'_>) -> Option<Arc<Executable>> {
+    /// A plan that fits some values. One that `runs_flat` spares the estimates if it has no rival.
+    fn find(&self, values: &Values<'_>, runs_flat: bool) -> Option<Arc<Executable>> {
         let plans = self.plans.read();
-        plans.iter().find(|(answers, _)| answers.fit(values)).map(|(_, plan)| Arc::clone(plan))
+        let fits = |(answers, plan): &&(Answers, Arc<Executable>)| {
+            answers.fit(values, !(runs_flat && plan.has_no_rival()))
+        };
+        plans.iter().find(fits).map(|(_, plan)| Arc::clone(plan))
     }
 }
 
@@ -82,20 +86,20 @@ impl Variants {
         self.others.as_ref().map_or(1, |others| others.plans.read().len())
     }
 
-    /// Executes a query by key without a transaction. `None` if that fails, or if no plan for
-    /// these values is kept.
+    /// Executes a query by key as a flat program. `None` if that fails, or if no plan for these
+    /// values is kept.
     pub fn read_by_key(
         &self,
         params: &[Datum<'static>],
         supervision: Supervision<'_>,
-        read: ReadKey<'_>,
+        reads: &dyn KeyReads,
     ) -> Option<KeyResult> {
         let step = || {
             let plan = match &self.others {
-                Some(others) => others.find(&Values { params, session: None }),
+                Some(others) => others.find(&Values { params, session: None }, true),
                 None => Some(Arc::clone(&self.first)),
             };
-            plan.map_or(Poll::Ready(Ok(None)), |plan| plan.read_by_key(params, read))
+            plan.map_or(Poll::Ready(Ok(None)), |plan| plan.read_by_key(params, supervision, reads))
         };
         if let Poll::Ready(Ok(result)) = supervision.run(step) { result } else { None }
     }
@@ -109,7 +113,7 @@ impl Variants {
     ) -> SqlResult<Arc<Executable>> {
         let Some(others) = &self.others else { return Ok(Arc::clone(&self.first)) };
         let values = Values { params, session: Some(&|which| run.session.value(which)) };
-        let find = || (!is_fresh).then(|| others.find(&values)).flatten();
+        let find = || (!is_fresh).then(|| others.find(&values, false)).flatten();
         let make = || {
             let (first, statistics) = (self.first.planned(), others.statistics.as_ref());
             let (engine, placement) = (first.engine.as_ref(), first.placement);

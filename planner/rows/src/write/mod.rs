@@ -3,7 +3,8 @@
 //! * `writer` takes the action for each row, `conflict` handles `ON CONFLICT`, and [`triggers`]
 //!   fires triggers. `guards` tests rows against policies and views.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
-//!   `untouched` spares an update the columns that it leaves alone.
+//!   `untouched` spares an update the columns that it leaves alone, and `patch` the keys. A `leaf`
+//!   is one of the tables that hold the rows.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
 //!   them when the statement has buffered its writes. `foreign`, `unique` and `exclusion` know the
 //!   keys, and `routing` the partitions of a parent; `claims` waits for the other writers of a key.
@@ -23,7 +24,9 @@ mod exclusion;
 mod foreign;
 mod guards;
 mod key_set;
+mod leaf;
 mod overflow;
+mod patch;
 mod published;
 pub mod queue;
 mod routing;
@@ -51,7 +54,7 @@ use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
 use quorate_catalog::listed::publications::Operation;
 use quorate_catalog::row::Encoding;
 use quorate_catalog::row::describe::describe_written;
-use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef};
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 pub(crate) use writer::Writer;
@@ -71,6 +74,8 @@ pub struct Target {
     /// Encodes a row as a key and a value.
     pub encoding: Encoding,
     references: References,
+    /// The command is an update for which the new value of each row is all that is written.
+    pub(crate) keeps_keys: bool,
 }
 
 impl Target {
@@ -89,12 +94,20 @@ impl Target {
             has_collated_key: has_collated_key(def),
             streamed: None,
             references: References::default(),
+            keeps_keys: false,
         })
     }
 
     /// Whether a write to the table may run other statements that write.
     pub(crate) fn can_nest(&self) -> bool {
         self.references.has_actions()
+    }
+
+    /// Whether a row may need a check after the writes of its statement.
+    pub(crate) fn queues_checks(&self) -> bool {
+        let is_searched =
+            |of: &IndexDef| of.deferred.is_some() || of.searched_exclusion().is_some();
+        !self.references.is_empty() || self.def.indexes.iter().any(is_searched)
     }
 
     pub(crate) fn new(
@@ -109,13 +122,18 @@ impl Target {
                 Effect::Insert | Effect::Nothing => {}
             }
         }
-        Ok(Self {
+        let mut target = Self {
             streamed: Streamed::of(planning.catalog, def),
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
             has_collated_key: has_collated_key(def),
             references: References::of(planning.catalog, modify, def)?,
-        })
+            keeps_keys: false,
+        };
+        target.keeps_keys = untouched::keeps_keys(modify)
+            && !target.queues_checks()
+            && target.streamed.as_ref().is_none_or(|streamed| !streamed.is_selective);
+        Ok(target)
     }
 }
 

@@ -171,7 +171,7 @@ impl Shape {
             self.untouched.as_ref().is_none_or(|undecoded| !undecoded.by_place[place])
         };
         self.def.columns.iter().zip(row).enumerate().any(|(place, (column, value))| {
-            value.is_null() && (!column.nullable || column.domain.is_some()) && is_known(place)
+            value.is_null() && is_known(place) && (!column.nullable || column.domain.is_some())
         })
     }
 

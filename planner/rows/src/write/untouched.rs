@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorate_bind::tree::{Cols, Command, Expr, Modify, Op, RowShape};
-use quorate_catalog::{ColumnDef, IndexId};
+use quorate_catalog::{ColumnDef, IndexId, TableDef};
 use quorate_types::error::SqlResult;
 
 use crate::plan::{Node, Plan, Scan};
@@ -43,6 +43,28 @@ fn plain_table(modify: &Modify) -> Option<&RowShape> {
     is_plain.then_some(shape)
 }
 
+fn is_in_key(def: &TableDef, column: &ColumnDef) -> bool {
+    def.foreign_keys.iter().any(|key| key.columns.contains(&column.id))
+        || def.indexes.iter().any(|index| {
+            index.predicate == Some(column.id)
+                || index.columns.iter().any(|part| part.column == column.id)
+        })
+}
+
+/// Whether a command is an update that changes no key of its rows, and none of their entries.
+pub(super) fn keeps_keys(modify: &Modify) -> bool {
+    let (Some(shape), [action]) = (plain_table(modify), &modify.actions[..]) else { return false };
+    let (def, mut indexed) = (&shape.def, Cols::new());
+    shape.parts.iter().for_each(|part| part.add_columns(&mut indexed));
+    let is_outside_keys = |(place, _): &(usize, Expr)| {
+        def.columns.get(*place).is_some_and(|column| !is_in_key(def, column))
+            && !indexed.contains(&shape.row[*place])
+    };
+    modify.new_key.is_none()
+        && def.columns.iter().all(|column| !column.hidden)
+        && action.values.iter().chain(&shape.generated).all(is_outside_keys)
+}
+
 /// The scan of a command, with the columns that it need not decode; `None` if there are none.
 pub(super) fn untouched(
     modify: &Modify,
@@ -65,13 +87,6 @@ pub(super) fn untouched(
         .chain(&shape.parts);
     exprs.for_each(|expr| expr.add_columns(&mut read));
     let def = &shape.def;
-    let is_in_key = |column: &ColumnDef| {
-        def.foreign_keys.iter().any(|key| key.columns.contains(&column.id))
-            || def.indexes.iter().any(|index| {
-                index.predicate == Some(column.id)
-                    || index.columns.iter().any(|part| part.column == column.id)
-            })
-    };
     let is_untouched = |(place, column): (usize, &ColumnDef)| {
         let names = [modify.old[place], modify.new[place], shape.row[place]];
         // A row from before the column was added gets its value when it is written.
@@ -80,7 +95,7 @@ pub(super) fn untouched(
             && scan.table.columns.contains(&(place, modify.old[place]))
             && !names.iter().any(|col| read.contains(col))
             && !assigned.clone().any(|(changed, _)| *changed == place)
-            && !is_in_key(column)
+            && !is_in_key(def, column)
     };
     let by_place: Vec<bool> = def.columns.iter().enumerate().map(is_untouched).collect();
     let Some(first) = by_place.iter().position(|is_changed| *is_changed) else { return Ok(None) };

@@ -8,14 +8,13 @@ use quorate_bind::tree::{self, Command, Effect, Guarded};
 use quorate_catalog::kv::{LockStrength, RowLock};
 use quorate_catalog::triggers::{Timing, TriggerEvent};
 use quorate_catalog::{IndexId, TableDef};
-use quorate_functions::session::SessionValue;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
 use super::conflict::Proposed;
-use super::entries::{Entries, Entry, Row, entries_of, entries_with, key_of};
+use super::entries::{Entries, Entry, Row, entries_of, entries_with};
 use super::guards::Guards;
-use super::row_ids::row_id;
+use super::leaf::Leaf;
 use super::shape::{Shape, failing};
 use super::spare::SpareRows;
 use super::triggers::{RowTriggers, visible};
@@ -26,7 +25,7 @@ use crate::ops::reads::GETS_PER_REQUEST;
 use crate::ops::{Boxed, Builder, Reset, slots};
 use crate::plan::Change;
 use crate::spool::Spool;
-use crate::statistics::usage::{Figure, TableUsage};
+use crate::statistics::usage::Figure;
 use crate::{Frame, Slot};
 
 pub(super) struct Action {
@@ -64,22 +63,6 @@ impl Action {
     }
 }
 
-/// A table that holds rows of the statement's table.
-pub(super) struct Leaf {
-    pub target: Arc<Target>,
-    pub shape: Shape,
-    triggers: RowTriggers,
-    usage: Arc<TableUsage>,
-    /// For each of its columns, the place in the statement's table or after that, among the carried
-    /// columns; `None` if the statement has no other table.
-    places: Option<Vec<Option<usize>>>,
-    /// Where the statement reads `tableoid` of a written row.
-    oid: Slot,
-    pub arbiters: Vec<IndexId>,
-    /// Decodes conflicting rows; built at the first conflict.
-    pub decoding: Option<quorate_catalog::row::Decoding>,
-}
-
 pub(super) struct Conflict {
     pub excluded: Vec<Slot>,
     pub action: Action,
@@ -90,10 +73,14 @@ pub(crate) struct Writer {
     pub command: Command,
     table: Arc<TableDef>,
     source: Boxed,
-    key: Slot,
+    /// The lock that the only row of the source still needs. Any other source locks its rows.
+    pub(super) lock: Option<RowLock>,
+    /// The rows are [patched](super::patch).
+    pub(super) patches: bool,
+    pub(super) key: Slot,
     pub(super) old: Vec<Slot>,
     new: Vec<Slot>,
-    actions: Vec<Action>,
+    pub(super) actions: Vec<Action>,
     pub(super) conflict: Option<Conflict>,
     pub(super) leaves: Vec<Leaf>,
     pub(super) guards: Guards,
@@ -105,7 +92,7 @@ pub(crate) struct Writer {
     captured: Vec<(TriggerEvent, [bool; 2])>,
     returning: Option<(Program, Vec<Slot>)>,
     /// The number of rows written, and the rows of `RETURNING`.
-    result: (u64, Spool),
+    pub(super) result: (u64, Spool),
     /// The statement itself reads the rows of `RETURNING`, so they stay in memory.
     pub is_read_back: bool,
     stamps_new_rows: bool,
@@ -114,7 +101,7 @@ pub(crate) struct Writer {
     new_key: Option<Slot>,
     /// Where `RETURNING` of a `MERGE` reads the action.
     taken: Option<Slot>,
-    spare: SpareRows,
+    pub(super) spare: SpareRows,
 }
 
 /// A new row after the triggers of its table.
@@ -125,90 +112,6 @@ enum Completed {
     Kept,
     /// A trigger has skipped the insert. A row that was to move is deleted all the same.
     NotInserted,
-}
-
-impl Leaf {
-    /// A row of the statement's table in this table's columns.
-    pub fn leaf_row(&self, row: Row) -> Row {
-        let Some(places) = &self.places else { return row };
-        places.iter().map(|place| place.map_or(Datum::Null, |place| row[place].clone())).collect()
-    }
-
-    /// Fires the `BEFORE UPDATE` triggers on a row of the statement's table. Returns false if they
-    /// skip it.
-    async fn before_update(
-        &mut self,
-        old: &Row,
-        new: &mut Row,
-        frame: &mut Frame,
-    ) -> SqlResult<bool> {
-        let Some(places) = &self.places else {
-            return self.triggers.before(TriggerEvent::Update, Some(old), Some(new), frame).await;
-        };
-        let mut stored = self.leaf_row(new.clone());
-        let goes_on =
-            self.triggers.before(TriggerEvent::Update, Some(old), Some(&mut stored), frame).await?;
-        places.iter().zip(stored).for_each(|(place, value)| {
-            if let Some(place) = place {
-                new[*place] = value;
-            }
-        });
-        Ok(goes_on)
-    }
-
-    /// Fires the `BEFORE INSERT` triggers. Returns false if they skip the row.
-    async fn before_insert(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<bool> {
-        let goes_on = self.triggers.before(TriggerEvent::Insert, None, Some(row), frame).await?;
-        if goes_on && self.places.is_some() && !self.shape.holds(row, frame).await? {
-            return Err(SqlError::unsupported(
-                "moving row to another partition during a BEFORE FOR EACH ROW trigger",
-            ));
-        }
-        Ok(goes_on)
-    }
-
-    /// Copies a row of this table into the slots of the statement's table.
-    pub fn show(&self, row: &Row, frame: &mut Frame, slots: &[Slot]) {
-        frame[self.oid] = Datum::Int(self.target.def.id.oid().into());
-        for (at, value) in row.iter().enumerate().take(self.target.def.columns.len()) {
-            let place = self.places.as_ref().map_or(Some(at), |places| places[at]);
-            if let Some(slot) = place.and_then(|place| slots.get(place)) {
-                frame[*slot].assign(value);
-            }
-        }
-    }
-
-    /// The entries of a row that an update has changed, or whose version the statement returns.
-    fn stamped_entries(&self, row: &Row, frame: &mut Frame) -> SqlResult<Entries> {
-        let stamp = frame.run()?.session.row_version();
-        let stamp = Some(&stamp[..]);
-        let encoding = &self.target.encoding;
-        let value = match &self.shape.untouched {
-            None => frame.arena.build(|out| encoding.append_stamped_value(row, stamp, out))?,
-            Some(untouched) => {
-                let (stored, arena) = frame.with_arena(untouched.stored.into());
-                let kept = (stored.bytes()?, &untouched.by_place[..]);
-                arena.build(|out| encoding.append_changed_value(row, kept, stamp, out))?
-            }
-        };
-        entries_with(&self.target, row, (key_of(&self.target, row, &mut frame.arena)?, value))
-    }
-
-    /// Fills in the hidden row id: that of a stored row's key, or a new one.
-    fn identify(&self, row: &mut Row, key: Option<&[u8]>, frame: &mut Frame) -> SqlResult<()> {
-        let def = &self.target.def;
-        let Some(place) = def.columns.iter().position(|column| column.hidden) else {
-            return Ok(());
-        };
-        row[place] = match key {
-            Some(_) if !row[place].is_null() => return Ok(()),
-            // The id is the last column of the key.
-            Some(key) => key[key.len() - size_of::<uuid::Uuid>()..].to_vec().into(),
-            None if let Some(reserved) = &mut frame.row_ids => reserved.take(),
-            None => row_id(frame.run()?.session.value(SessionValue::StatementTime).int()?),
-        };
-        Ok(())
-    }
 }
 
 impl Writer {
@@ -258,11 +161,17 @@ impl Writer {
                 strength: strength_of(&conflict.action),
             })
         });
+        let conflict = conflict.transpose()?;
+        let (source, lock) = builder.source(source, modify.key)?;
+        // Other parts of the statement, and its routines, must know the keys that it keeps.
+        let is_alone = builder.planned.writes.is_empty() && !builder.planned.calls.may_write;
         Ok(Self {
-            conflict: conflict.transpose()?,
+            conflict,
             command: modify.command,
             table: Arc::clone(table),
-            source: builder.operator(source)?,
+            source,
+            lock,
+            patches: is_alone && matches!(&targets[..], [target] if target.keeps_keys),
             key: modify.key.into(),
             old,
             new: slots(&modify.new),
@@ -328,9 +237,23 @@ impl Writer {
         Ok(std::mem::take(&mut self.result))
     }
 
+    /// Moves to the next row of the source, which is then locked.
+    pub(super) async fn next_row(&mut self, frame: &mut Frame) -> SqlResult<bool> {
+        frame.is_row_locked = false;
+        let has_row = poll_fn(|cx| self.source.next(frame, cx)).await?;
+        // A statement that is a transaction of its own commits at once, which checks its writes.
+        if let Some(how) = self.lock.filter(|_| has_row && !frame.is_row_locked)
+            && frame.run()?.txn.locks_before_writing()
+        {
+            let key = frame.key_in(self.key)?;
+            frame.run()?.txn.lock(vec![key], how).await?;
+        }
+        Ok(has_row)
+    }
+
     async fn write_rows(&mut self, frame: &mut Frame, pending: &mut Pending) -> SqlResult<()> {
         let mut proposed = Vec::new();
-        while poll_fn(|cx| self.source.next(frame, cx)).await? {
+        while self.next_row(frame).await? {
             for number in 0..self.actions.len() {
                 if self.actions[number].condition.run(frame).await? {
                     match self.act(number, &mut proposed, frame, pending).await {
@@ -372,8 +295,9 @@ impl Writer {
             Effect::Nothing => Ok(()),
             _ if self.instead.is_some() => Box::pin(self.delegate(number, frame)).await,
             Effect::Insert => {
-                let row =
-                    self.actions[number].applied(vec![Datum::Null; self.old.len()], frame).await?;
+                let action = &mut self.actions[number];
+                let row = self.spare.row_for(action.values.len(), self.old.len());
+                let row = action.applied(row, frame).await?;
                 let Completed::Row(leaf, row) = self.completed(row, None, frame).await? else {
                     return Ok(());
                 };
@@ -401,6 +325,11 @@ impl Writer {
                         )),
                         _ => Ok(()),
                     };
+                }
+                if self.patches {
+                    let value = self.patched(frame).await?;
+                    pending.writes.put(key, value, false);
+                    return Ok(());
                 }
                 let guarded =
                     if effect == Effect::Update { Guarded::ToUpdate } else { Guarded::ToDelete };
@@ -554,7 +483,9 @@ impl Writer {
         if self.returning.is_some() && self.command == Command::Insert {
             frame.set_null(&self.old);
         }
-        self.written(Some((leaf, &row)), frame).await
+        self.written(Some((leaf, &row)), frame).await?;
+        self.spare.keep(row);
+        Ok(())
     }
 
     /// Updates a stored row of a leaf to a row of the statement's table, or deletes it.
@@ -700,7 +631,11 @@ impl Writer {
     }
 
     /// Counts a row, and computes `RETURNING` for it.
-    async fn written(&mut self, new: Option<(usize, &Row)>, frame: &mut Frame) -> SqlResult<()> {
+    pub(super) async fn written(
+        &mut self,
+        new: Option<(usize, &Row)>,
+        frame: &mut Frame,
+    ) -> SqlResult<()> {
         if let Some((leaf, row)) = new.filter(|_| self.guards.has(Guarded::Written)) {
             self.leaves[leaf].show(row, frame, &self.new);
             match Box::pin(self.guards.check(Guarded::Written, frame)).await {
