@@ -212,7 +212,7 @@ async fn a_page_in_key_order_reads_a_few_rows_of_each_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_is_shown_in_its_new_range_right_after_a_split() {
+async fn a_new_range_is_shown_and_can_be_changed_right_after_its_split() {
     let _permit = permit::busy().await;
     let demo = Demo::start(&[]).expect("the demo starts");
     let client = bank::connect(demo.url()).await.expect("it answers");
@@ -220,6 +220,8 @@ async fn a_key_is_shown_in_its_new_range_right_after_a_split() {
     let mut ranges = std::collections::BTreeSet::new();
     for id in 0..20 {
         text(&client, &format!("ALTER TABLE t SPLIT AT VALUES ({id})")).await;
-        assert!(ranges.insert(place(&client, "t", id).await.0), "{id} is in one of {ranges:?}");
+        let (range, _) = place(&client, "t", id).await;
+        assert!(ranges.insert(range), "{id} is in one of {ranges:?}");
+        text(&client, &format!("ALTER RANGE {range} TRANSFER LEADER TO {}", id % 3 + 1)).await;
     }
 }

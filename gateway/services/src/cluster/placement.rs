@@ -180,6 +180,14 @@ impl Cluster {
         }
     }
 
+    /// The ranges as each replica knows them, with the leaders last.
+    async fn replicas(&self) -> Result<impl Iterator<Item = PlacedRange>, SqlError> {
+        let answers = self.node_status().await?.into_iter();
+        let mut replicas = Vec::from_iter(answers.flat_map(|answer| answer.ranges));
+        replicas.sort_by_key(|status| status.leader);
+        Ok(replicas.into_iter().filter_map(PlacedRange::of_status))
+    }
+
     /// The ranges as their leaders know them. The list of the meta range lags behind a split.
     async fn led_ranges(&self) -> Result<impl Iterator<Item = PlacedRange>, SqlError> {
         Ok(by_leaders(self.node_status().await?).into_values().filter_map(PlacedRange::of_status))
@@ -188,15 +196,12 @@ impl Cluster {
     /// The range of a key. Just after a split, neither a leader nor the meta range knows the new
     /// range, so its followers and this node's routes count too.
     pub async fn range_of(&self, key: &Bytes) -> Result<Option<PlacedRange>, SqlError> {
-        let answers = self.node_status().await?.into_iter();
-        let mut replicas = Vec::from_iter(answers.flat_map(|answer| answer.ranges));
-        replicas.sort_by_key(|status| status.leader);
+        let replicas = self.replicas().await?;
         let cached = self.kv.sender().cached_route(key).map(|route| PlacedRange {
             descriptor: (*route.range).clone(),
             ..PlacedRange::default()
         });
-        let known =
-            cached.into_iter().chain(replicas.into_iter().filter_map(PlacedRange::of_status));
+        let known = cached.into_iter().chain(replicas);
         let with_key = known.filter(|PlacedRange { descriptor, .. }| {
             descriptor.start <= key && (descriptor.end.is_empty() || descriptor.end > key)
         });
@@ -340,8 +345,9 @@ impl Cluster {
         if let Some(found) = self.led_ranges().await?.find(is_meant) {
             return Ok(found);
         }
-        let all = self.placed_ranges(&Bytes::new(), &Bytes::new()).await?;
-        all.into_iter().find(is_meant).ok_or_else(|| {
+        let listed = self.settled_ranges(&Bytes::new(), &Bytes::new()).await?;
+        // Just after a split, only the replicas may know the new range.
+        listed.into_iter().chain(self.replicas().await?).find(is_meant).ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("range {range} does not exist"))
         })
     }
